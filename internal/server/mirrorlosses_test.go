@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
-func TestWithdrawnImageIsANotice(t *testing.T) {
+func TestWithdrawnImageIsReported(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	origin := configFile{}.start(t)
@@ -43,6 +43,7 @@ func TestWithdrawnImageIsANotice(t *testing.T) {
 	pullAfter(http.StatusForbidden, http.StatusForbidden)
 	r.status().Rehearse(t, "mirror-image-refused", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "hub.test/team/app@"+image)
+		require.Equal(t, problem.Warning, p.Severity)
 		pullAfter(0, http.StatusOK)
 	})
 

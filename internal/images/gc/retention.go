@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/withdrawn"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -142,6 +143,10 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 	if skips.Tolerate(err) != nil {
 		return err
 	}
+	vanished, err := c.vanishedImages(ctx)
+	if err != nil {
+		return err
+	}
 	var deferred []Expired
 	measured := make(budgets)
 	for e := range repositories.All() {
@@ -149,7 +154,7 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 		if len(of) == 0 && team == nil {
 			continue
 		}
-		r := &retainer{Collector: c, repository: e.Name, rules: of, team: team, budgets: measured, report: report, now: c.opt.Now(), downSince: downSince}
+		r := &retainer{Collector: c, repository: e.Name, rules: of, team: team, budgets: measured, report: report, now: c.opt.Now(), downSince: downSince, vanished: vanished}
 		if err := r.run(ctx); err != nil {
 			err = fmt.Errorf("retention in %s: %w", e.Name, err)
 			if skips.Tolerate(err) != nil {
@@ -162,6 +167,19 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 		report(e)
 	}
 	return skips.Err()
+}
+
+// vanishedImages returns the images that proxy.ttl spares, because the proxy may hold their last
+// copy. It returns nil in any other registry.
+func (c *Collector) vanishedImages(ctx context.Context) (map[images.ImageRef]bool, error) {
+	if c.opt.Origin == "" {
+		return nil, nil
+	}
+	marks, err := withdrawn.Read(ctx, c.images, false)
+	if err != nil {
+		return nil, err
+	}
+	return marks.Protected(ctx)
 }
 
 // retainer applies retention rules to a repository. Its guarantees are described in
@@ -183,6 +201,7 @@ type retainer struct {
 	pulled     *store.List
 	tags       map[string]*candidate // the candidates, by tag name
 	running    running.Guard
+	vanished   map[images.ImageRef]bool // the result of vanishedImages
 	// onlyReports means that this is a preview in which neither a budget nor a rule for untagged
 	// manifests reads what the deletions of tags have changed.
 	onlyReports bool
@@ -396,16 +415,24 @@ func (r *retainer) deferUntil(ctx context.Context, due time.Time, e Expired) err
 	if !r.isDry {
 		return nil
 	}
-	runs, err := r.running.Protects(ctx, r.images, r.repository, e.Digest)
+	isSpared, err := r.spares(ctx, e.Digest)
 	if err != nil {
 		return err
 	}
-	if runs {
+	if isSpared {
 		return nil
 	}
 	e.NotBefore = due.UTC().Truncate(time.Second)
 	r.deferred = append(r.deferred, e)
 	return nil
+}
+
+// spares reports whether an image keeps its tags because it is running, or has vanished upstream.
+func (r *retainer) spares(ctx context.Context, d digest.Digest) (bool, error) {
+	if r.vanished[images.ImageRef{Repository: r.repository, Digest: d}] {
+		return true, nil
+	}
+	return r.running.Protects(ctx, r.images, r.repository, d)
 }
 
 // unusedFor returns how long clients have not used an image, without a recent downtime.
@@ -454,16 +481,16 @@ func (r *retainer) renewed(ctx context.Context, tag string) (bool, error) {
 
 // expire deletes expired tags together with their manifest d, and reports each deleted tag. If
 // another tag, an index, or a subject keeps the manifest, expire deletes only the tags. It deletes
-// nothing if an environment reports the image as running.
+// nothing if the image is spared.
 func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	runs, err := r.running.Protects(ctx, r.images, r.repository, d)
+	isSpared, err := r.spares(ctx, d)
 	if err != nil {
 		return err
 	}
-	if runs {
+	if isSpared {
 		return nil
 	}
 	expiring := make(map[string]bool, len(tags))

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
 // index pushes an index with one child image.
@@ -86,8 +87,9 @@ func TestTTL(t *testing.T) {
 	now.Store(time.Now().UnixNano())
 	all := policy.Patterns{"**"}
 	m := newMirrorIn(t, o.url, images.Options{
-		Now:   func() time.Time { return time.Unix(0, now.Load()) },
-		Rules: &policy.Rules{Retention: []policy.Retention{{Name: "proxy.ttl", Repositories: all, Tags: all, Pushed: ttl, Pulled: ttl, Untagged: ttl}}},
+		Origin: remote.Origin(o.url),
+		Now:    func() time.Time { return time.Unix(0, now.Load()) },
+		Rules:  &policy.Rules{Retention: []policy.Retention{{Name: "proxy.ttl", Repositories: all, Tags: all, Pushed: ttl, Pulled: ttl, Untagged: ttl}}},
 	})
 	pass := func(days int) {
 		for range days {
@@ -119,8 +121,13 @@ func TestTTL(t *testing.T) {
 	whole()
 	m.refused("app/manifests/unused", http.StatusNotFound, "MANIFEST_UNKNOWN")
 	pass(16)
-	m.refused("app/manifests/v1", http.StatusNotFound, "MANIFEST_UNKNOWN")
-	m.refused("app/blobs/"+l.Digest.String(), http.StatusNotFound, "BLOB_UNKNOWN")
+	m.refused("app/manifests/"+pinned.String(), http.StatusNotFound, "MANIFEST_UNKNOWN")
+	m.refused("app/blobs/"+p.Digest.String(), http.StatusNotFound, "BLOB_UNKNOWN")
+
+	// A pull has found that v1 has vanished, so the proxy keeps what may be its last copy.
+	require.Equal(t, index, digest.FromBytes(m.do("GET", "app/manifests/v1").body))
+	require.Equal(t, child, digest.FromBytes(m.do("GET", "app/manifests/"+child.String()).body))
+	m.gets("app/blobs/"+l.Digest.String(), layer)
 }
 
 // A tag is checked upstream at most once per interval, however many clients request it. This also

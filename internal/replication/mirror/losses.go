@@ -14,9 +14,9 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/expiring"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/withdrawn"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
-	"github.com/elliptics-registry/elliptics-registry/internal/replication/withdrawn"
 )
 
 const (

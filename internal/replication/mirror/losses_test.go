@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -13,9 +14,9 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/withdrawn"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
-	"github.com/elliptics-registry/elliptics-registry/internal/replication/withdrawn"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
@@ -215,4 +216,46 @@ func TestHarborsRefusalOfAPlatformIsNoticedWithoutALogin(t *testing.T) {
 			require.Equal(t, http.StatusBadGateway, c.do("GET", path).StatusCode, "an outage must not lift the refusal")
 		}
 	})
+}
+
+func TestForbiddenRepositoryHasVanished(t *testing.T) {
+	forbids := refuses("/app/", http.StatusForbidden, "DENIED")
+	blocks := func(w http.ResponseWriter, r *http.Request) bool {
+		if !strings.Contains(r.URL.Path, "/manifests/") {
+			return forbids(w, r)
+		}
+		w.WriteHeader(http.StatusForbidden)
+		fmt.Fprintf(w, `{"errors":[{"code":"DENIED","message":%q}]}`, images.ErrBlocked)
+		return true
+	}
+	for name, c := range map[string]struct {
+		fault              fault
+		isPrivate, removes bool
+	}{
+		"public":  {fault: forbids},
+		"private": {fault: forbids, isPrivate: true, removes: true},
+		"blocked": {fault: blocks, removes: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o, opt := virtualOrigin(t)
+				opt.Name = "upstream.example"
+				opt.Private = func(string) bool { return c.isPrivate }
+				store, r := newRegistries(t, mirror.Registry{Options: opt})
+				s := &several{virtualClient(t, r.Mirrors()[0], api.New(r, api.Options{Secret: []byte("a secret of the test that is long")})), store, r}
+				d, _ := o.image(t, "app:1", []byte("1"))
+				s.pullImage(lostApp, "1")
+				o.setFault(c.fault)
+				time.Sleep(time.Minute)
+				for _, reference := range []string{"1", string(d)} {
+					if c.removes {
+						s.refused(lostApp+"/manifests/"+reference, http.StatusForbidden, "DENIED")
+					} else {
+						require.Equal(t, d, s.pullImage(lostApp, reference))
+					}
+				}
+				require.Equal(t, c.removes, s.losses()[0].IsRemoved)
+			})
+		})
+	}
 }

@@ -146,7 +146,7 @@ func (m *Mirror) testUpstream(ctx context.Context, witnesses []images.ImageRef, 
 		case errors.Is(err, remote.ErrProxyNotFound):
 			isNoRegistry = true
 			failures = append(failures, err)
-		case !isFailure, m.isWithdrawn(ctx, w.Repository, err): // The tag has vanished.
+		case !isFailure, m.isWithdrawn(ctx, w.Repository, err), m.denialIn(ctx, w.Repository, err).isHidden: // The tag has vanished.
 			isNoRegistry = false
 		case failed.IsTransient() || failed.IsLimit() || failed.IsLoginRefused():
 			return failed

@@ -22,7 +22,7 @@ var (
 	delayIncomplete    = problem.Define("mirror-delay-image-missing", problem.Warning)
 	delayBypassed      = problem.Define("mirror-delay-bypassed", problem.Notice)
 	imageVanished      = problem.Define("mirror-image-vanished", problem.Notice)
-	imageRefused       = problem.Define("mirror-image-refused", problem.Notice)
+	imageRefused       = problem.Define("mirror-image-refused", problem.Warning)
 	tagHeld            = problem.Define("mirror-tag-held", problem.Notice)
 	upstreamFailing    = problem.Define("mirror-upstream-failing", problem.Warning)
 	runningUnavailable = problem.Define("running-image-unavailable", problem.Critical)

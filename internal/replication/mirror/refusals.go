@@ -17,14 +17,42 @@ import (
 // also checks that upstream still accepts the mirror's login. Harbor's 412 needs no such check,
 // because Harbor applies its policies after the authorization.
 func (m *Mirror) refusalIn(ctx context.Context, repository string, err error) *remote.Error {
-	var failed *remote.Error
-	if !errors.As(err, &failed) || failed.Refusal == "" {
-		return nil
+	return m.denialIn(ctx, repository, err).refusal
+}
+
+// denial is the meaning of upstream's 403 or 412. At most one field is set.
+type denial struct {
+	refusal  *remote.Error // see refusalIn
+	isHidden bool          // see hidesRepository
+}
+
+func (m *Mirror) denialIn(ctx context.Context, repository string, err error) denial {
+	failed, isFailure := errors.AsType[*remote.Error](err)
+	switch {
+	case !isFailure || failed.Refusal == "":
+		return denial{}
+	case failed.Status == http.StatusPreconditionFailed:
+		return denial{refusal: failed}
+	case !m.up.AcceptsLogin(ctx, repository):
+		return denial{}
+	case m.hidesRepository(ctx, repository, failed):
+		return denial{isHidden: true}
 	}
-	if failed.Status != http.StatusPreconditionFailed && !m.up.AcceptsLogin(ctx, repository) {
-		return nil
+	return denial{refusal: failed}
+}
+
+// hidesRepository reports whether a 403 for a manifest only means that upstream has withdrawn a
+// public repository, because it denies the tag list too. A block is always a refusal. So is the
+// denial of a repository that has been private, whose owner may have revoked the access.
+func (m *Mirror) hidesRepository(ctx context.Context, repository string, failed *remote.Error) bool {
+	if errors.Is(failed, images.ErrBlocked) {
+		return false
 	}
-	return failed
+	isListed := m.opt.Private != nil && m.opt.Private(repository)
+	if isListed || m.isUnlisted(ctx, repository, m.cache.name(repository)) {
+		return false
+	}
+	return m.up.ForbidsTagList(ctx, repository)
 }
 
 // dropRefused removes a tag from the cache after upstream has refused it, and returns the error for

@@ -207,8 +207,9 @@ func (m *Mirror) latest(ctx context.Context, repository, tag string, cached *ima
 		m.noteOffered(ctx, repository, tag)
 		now = m.held.choose(ctx, repository, tag, cached, now)
 	}
-	if refusal := m.refusalIn(ctx, repository, err); refusal != nil {
-		return resolved{}, m.dropRefused(ctx, repository, tag, cached, refusal)
+	denied := m.denialIn(ctx, repository, err)
+	if denied.refusal != nil {
+		return resolved{}, m.dropRefused(ctx, repository, tag, cached, denied.refusal)
 	}
 	switch {
 	case err == nil && now.Digest == cached.Digest:
@@ -217,7 +218,7 @@ func (m *Mirror) latest(ctx context.Context, repository, tag string, cached *ima
 		return m.moveTag(ctx, repository, tag, cached, now), nil
 	case errors.Is(err, remote.ErrProxyNotFound):
 		return resolved{}, &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: err}
-	case m.isWithdrawn(ctx, repository, err):
+	case denied.isHidden, m.isWithdrawn(ctx, repository, err):
 		m.noteVanished(ctx, repository, tag, cached.Digest)
 		return resolved{}, &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusUnauthorized, Err: fmt.Errorf("%w, or now denies access to it", errVanished)}
 	case !errors.Is(err, remote.ErrNotFound):

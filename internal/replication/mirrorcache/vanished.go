@@ -9,17 +9,14 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/replication/withdrawn"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/withdrawn"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Anybody can publish and delete tags, so at most maxProtected vanished images are evicted last,
-// and they may fill one in protectedShare bytes of Options.Space.
-const (
-	maxProtected   = 200
-	protectedShare = 4
-)
+// Anybody can publish and delete tags, so the vanished images that are evicted last may fill only
+// one in protectedShare bytes of Options.Space.
+const protectedShare = 4
 
 // Protection says how a vanished image is kept from eviction. It is "" if it is not.
 type Protection string
@@ -116,7 +113,7 @@ func (v *vanished) choose(ctx context.Context) error {
 		case isCounted:
 			v.protections[image] = EvictedLast
 			continue
-		case count == maxProtected:
+		case count == withdrawn.MaxProtected:
 			continue
 		}
 		parts, err := v.e.parts(ctx, image.Repository, image.Digest)

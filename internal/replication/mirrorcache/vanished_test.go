@@ -12,8 +12,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/withdrawn"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
-	"github.com/elliptics-registry/elliptics-registry/internal/replication/withdrawn"
 )
 
 // vanishing is a cache in a synctest bubble. Each image is in a repository with its number.

@@ -52,6 +52,16 @@ func (u *Endpoint) AcceptsLogin(ctx context.Context, repository string) bool {
 	return err == nil || errors.Is(err, ErrNotFound)
 }
 
+// ForbidsTagList reports whether the registry answers a request for a repository's tags with 403.
+func (u *Endpoint) ForbidsTagList(ctx context.Context, repository string) bool {
+	resp, err := u.do(ctx, http.MethodGet, repository, "tags/list", nil, http.Header{"Accept": {"application/json"}})
+	if err == nil {
+		resp.Body.Close()
+	}
+	failed, isFailure := errors.AsType[*Error](err)
+	return isFailure && failed.Status == http.StatusForbidden
+}
+
 // CheckLogin logs in at the base path of the API, as "docker login" does. Unlike AcceptsLogin, it
 // succeeds only if the registry has asked for the credentials and accepted them.
 func (u *Endpoint) CheckLogin(ctx context.Context) error {

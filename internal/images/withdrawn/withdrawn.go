@@ -1,6 +1,6 @@
 // Package withdrawn stores the marks of the cached images that upstream no longer serves, and of
-// which the cache may therefore hold the last copy. Package mirror sets the marks, and package
-// mirrorcache evicts the marked images last.
+// which the cache may therefore hold the last copy. Package mirror sets the marks. Package
+// mirrorcache evicts the marked images last, and package gc spares them in a proxy.
 //
 // An entry of db.WithdrawnList is named REPOSITORY:TAG@DIGEST, where the tag may be empty. Its
 // timestamp is when the withdrawal was first noticed, and its value says whether a refusal has
@@ -28,6 +28,9 @@ import (
 // MaxMarks limits the list, because anybody can publish and delete tags, and because each report
 // reads the storage for each mark. A full list keeps its oldest marks.
 const MaxMarks = 500
+
+// MaxProtected limits the vanished images that outlast other cached ones, for the same reason.
+const MaxProtected = 200
 
 const removedValue = "removed"
 
@@ -119,6 +122,18 @@ func (l *List) drop(ctx context.Context, entries []format.ListEntry) error {
 func (l *List) Current(ctx context.Context) ([]Mark, error) {
 	current, _, err := l.examine(ctx)
 	return current, err
+}
+
+// Protected returns the first MaxProtected vanished images, which are named without their tags.
+func (l *List) Protected(ctx context.Context) (map[images.ImageRef]bool, error) {
+	marks, err := l.Current(ctx)
+	protected := make(map[images.ImageRef]bool)
+	for _, m := range marks {
+		if !m.IsRemoved && len(protected) < MaxProtected {
+			protected[images.ImageRef{Repository: m.Image.Repository, Digest: m.Image.Digest}] = true
+		}
+	}
+	return protected, err
 }
 
 // Prune removes the marks that can no longer count.
