@@ -76,6 +76,7 @@ type scheduler struct {
 // collectPeriodically collects garbage after each pause, and when a disk is full, until ctx ends.
 func (s *scheduler) collectPeriodically(ctx context.Context) {
 	s.InitCursors(ctx)
+	_ = s.recordGrace(ctx) // Each run records it too.
 	// Create the shared secret now, before the disks can fill up. A failure is ignored, because the
 	// first use of the secret tries to create it again.
 	_, _ = s.images.SharedSecret(ctx)

@@ -26,6 +26,12 @@ type reviewCursor struct {
 	// orphansUntil is the time up to which the tag lists have been cleaned of entries whose tags do
 	// not exist.
 	orphansUntil time.Time
+	// horizon is the last hour for which a review may have been scheduled under an earlier, longer
+	// grace period, or 0.
+	horizon int64
+	// grace is the grace period of the process that wrote the cursor, or 0 if it is unknown.
+	grace   time.Duration
+	written format.Timestamp // 0 unless a valid cursor is stored
 }
 
 // advance returns the cursor at the given hours. It never moves back.
@@ -45,13 +51,17 @@ func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error)
 	}
 	hour := db.HourOf(r.now)
 	if db.Visible(rec) {
-		// The record holds three numbers: due, final, and orphansUntil in Unix seconds. Earlier
-		// releases stored only the first two.
+		// The record holds due, final, orphansUntil in Unix seconds, horizon, and grace. Earlier
+		// releases stored only the first two or three.
 		var orphansUntil int64
-		fields, _ := fmt.Sscanf(string(rec.Inline), "%d %d %d", &c.due, &c.final, &orphansUntil)
+		fields, _ := fmt.Sscanf(string(rec.Inline), "%d %d %d %d %d", &c.due, &c.final, &orphansUntil, &c.horizon, &c.grace)
 		isAheadOfClock := max(c.due, c.final) > hour
 		if fields >= 2 && !isAheadOfClock {
 			c.orphansUntil = r.notBeforePending(time.Unix(orphansUntil, 0))
+			c.written = rec.Timestamp
+			if c.grace > r.opt.Grace { // The delay covers members that have not been restarted yet.
+				c.horizon = max(c.horizon, db.HourOf(r.now.Add(c.grace+db.MaxReviewDelay))+1)
+			}
 			return c, nil
 		}
 	}
@@ -75,19 +85,42 @@ func (r *collection) notBeforePending(t time.Time) time.Time {
 }
 
 func (r *collection) writeCursor(ctx context.Context, c reviewCursor) error {
-	ts := r.records.Now()
+	return r.writeCursorAt(ctx, c, r.records.Now())
+}
+
+func (r *collection) writeCursorAt(ctx context.Context, c reviewCursor, ts format.Timestamp) error {
 	write := r.records.Write
 	if c.reset {
 		write = r.records.Reset
 	}
 	err := write(ctx, &format.Record{
 		State: format.StateLive, Timestamp: ts, Mtime: ts, Name: db.CollectorCursorKey,
-		Inline: fmt.Appendf(nil, "%d %d %d", c.due, c.final, c.orphansUntil.Unix()),
+		Inline: fmt.Appendf(nil, "%d %d %d %d %d", c.due, c.final, c.orphansUntil.Unix(), c.horizon, r.opt.Grace),
 	})
 	if errors.Is(err, kv.ErrStale) {
 		return nil // another registry has already stored a later cursor
 	}
 	return err
+}
+
+// lastHour returns the last hour for which a review may be pending.
+func (r *collection) lastHour(c reviewCursor) int64 { return max(r.db.NextReviewHour(), c.horizon) }
+
+// recordGrace stores a changed grace period without waiting for the first run, so that a later
+// start with a shorter one still finds all reviews. It keeps the cursor's time, which is that of
+// the last run.
+func (c *Collector) recordGrace(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
+	defer cancel()
+	r := c.newCollection(scheduled)
+	cursor, err := r.readCursor(ctx)
+	if err != nil {
+		return err
+	}
+	if cursor.written == 0 || cursor.grace == r.opt.Grace {
+		return nil
+	}
+	return r.writeCursorAt(ctx, cursor, cursor.written.Next())
 }
 
 const lastRunTimeout = 30 * time.Second

@@ -60,3 +60,5 @@ func (c *Collector) NeededAtOnce(ctx context.Context) (decided int, wrong []db.R
 func (c *Collector) DropPullTime(ctx context.Context, repository string, m *db.Manifest) error {
 	return c.newCollection(scheduled).dropPullTime(ctx, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: m.Digest})
 }
+
+func (c *Collector) RecordGrace(ctx context.Context) error { return c.recordGrace(ctx) }

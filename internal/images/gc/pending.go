@@ -41,7 +41,7 @@ func (r *collection) eachPendingReview(ctx context.Context, kinds []db.ReviewKin
 	if err != nil {
 		return err
 	}
-	for hour, err := range r.reviewHours(ctx, r.records.Groups().Need, cursor.due+1, r.db.NextReviewHour()) {
+	for hour, err := range r.reviewHours(ctx, r.records.Groups().Need, cursor.due+1, r.lastHour(cursor)) {
 		if err != nil {
 			return err
 		}
@@ -136,7 +136,11 @@ func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews 
 			r.reportDecision(Kept, review, u.Bytes, u.Expires)
 		}
 	})
-	for hour := db.HourOf(r.now) + 1; hour <= c.db.NextReviewHour(); hour++ {
+	cursor, err := r.readCursor(ctx)
+	if err != nil {
+		return 0, first, last, err
+	}
+	for hour := db.HourOf(r.now) + 1; hour <= r.lastHour(cursor); hour++ {
 		err := r.eachEntryDueIn(ctx, hour, nil, func(e format.ListEntry, review db.Review) error {
 			last = format.StartOfHour(hour)
 			if r.seen[e.Name] {
@@ -167,7 +171,11 @@ func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews 
 // and stops at the first review that it finds.
 func (c *Collector) LastReviewDue(ctx context.Context) (time.Time, error) {
 	r, found := c.newCollection(scheduled), errors.New("found a review")
-	for hour := c.db.NextReviewHour(); hour > db.HourOf(r.now); hour-- {
+	cursor, err := r.readCursor(ctx)
+	if err != nil {
+		return time.Time{}, err
+	}
+	for hour := r.lastHour(cursor); hour > db.HourOf(r.now); hour-- {
 		switch err := r.eachEntryDueIn(ctx, hour, nil, func(format.ListEntry, db.Review) error { return found }); {
 		case errors.Is(err, found):
 			return format.StartOfHour(hour), nil

@@ -408,7 +408,7 @@ func (c *Collector) PendingHours(ctx context.Context) iter.Seq2[int64, error] {
 				return
 			}
 		}
-		for hour := due + 1; hour <= c.db.NextReviewHour()+int64(db.MaxReviewDelay/timescale.Hour); hour++ {
+		for hour := due + 1; hour <= r.lastHour(cursor)+int64(db.MaxReviewDelay/timescale.Hour); hour++ {
 			// Yield each future hour even if it has no reviews yet, because a review may be added
 			// to it at any moment.
 			if !yield(hour, nil) {
