@@ -93,6 +93,27 @@ func TestTeamApplyEndsTokensOnlyOnRequest(t *testing.T) {
 	require.Equal(t, asUnknown, rightsIn("shop", robot))
 }
 
+func TestTeamApplyPreviewsHideNothing(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newSiteWithTeams(t, s3test.NewServer(t))
+	s.startWithTeams()
+	apply := "team apply URL " + s.Write("teams.yml", `teams: {shop: {developer: [dev, "robot:ci@shop"]}}`)
+	preview := s.byURL(0, apply+" --dry-run")
+	require.Contains(t, preview.Out, "the file omits 1 team: bank")
+	require.Contains(t, preview.ErrOut, "has no lead left")
+	require.Contains(t, preview.ErrOut, "robot:ci@shop")
+	require.Equal(t, preview.ErrOut, s.byURL(0, apply).ErrOut)
+
+	require.Contains(t, s.byURL(0, apply+" --check").Out, "the file omits 1 team: bank")
+	for _, flags := range []string{" --check", " --dry-run", ""} {
+		require.Contains(t, s.byURL(cli.StatusProblems, apply+flags+" --all-teams").Out, "the file omits 1 team: bank")
+	}
+	require.Equal(t, asLead, rightsIn("bank", s.As("other")))
+	s.post(http.StatusForbidden, "other", "teams/plan", `{"file": "teams: {}", "all_teams": true}`)
+	require.NotContains(t, s.post(http.StatusOK, "other", "teams/plan", `{"file": "teams: {}"}`), "shop")
+}
+
 func TestTeamApplyAtScale(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

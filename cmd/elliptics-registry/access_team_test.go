@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
@@ -22,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
@@ -196,6 +198,29 @@ func TestTheFileDecidesWhatTeamsCanHandOut(t *testing.T) {
 		r := clitest.Run(t, "check-config", filetest.Temp(t, "config.yml", fmt.Sprintf(base, t.TempDir(), text)))
 		require.Contains(t, r.Out+r.ErrOut, want, text)
 	}
+}
+
+func TestRuleThatOverridesTeamsIsAProblem(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	old := newSiteWithTeams(t, fake)
+	old.startWithTeams()
+	old.Run(0, "bucket sync")
+	old.Stop()
+
+	const everyone = `{name: everyone, repositories: ["**"], push: [users]}, `
+	s := newSiteWithTeams(t, fake)
+	s.Configure("access: [", "access: ["+everyone)
+	s.Configure("bucket: {", "bucket: {restore: true, ")
+	s.Serve() // The recovery still restores the teams.
+	status := problemtest.Registry{URL: s.Base, User: "root", Password: clitest.WorldPassword}
+	status.Rehearse(t, "teams-exposed", func(p problem.Problem) {
+		require.Contains(t, p.Cause, `shop (rule "everyone")`)
+		s.Configure(everyone, strings.Replace(everyone, "**", "legacy/**", 1))
+		require.NoError(t, s.Server.Reload())
+	})
+	s.post(http.StatusOK, "root", "teams/create", `{"team": "new"}`)
 }
 
 func TestInitWithTeamsGivesUsersNothing(t *testing.T) {

@@ -62,9 +62,15 @@ var examplePlaces = map[string]string{
 // pagePrerequisites holds the settings that a page expects besides those of the guide.
 var pagePrerequisites = map[string]string{
 	"homes.md":       "auth: {oidc: [{name: company, issuer: 'https://example.com', audience: a}]}",
+	"harbor.md":      readyForTeams,
+	"webhooks.md":    readyForTeams,
+	"teams.md":       readyForTeams,
 	"kubernetes.md":  clusterSettings,
 	"lost-quorum.md": clusterSettings,
 }
+
+// readyForTeams limits the rule of "init" that would let every login push to every team.
+const readyForTeams = "policy: {access: [{name: everyone with a login, repositories: ['existing/**'], push: [users]}]}"
 
 const clusterSettings = "storage: {elliptics: {cluster: [reg1, reg2, reg3], secret: cluster.secret}}"
 

@@ -209,6 +209,7 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 	access.Robots = k.robots(p)
 	k.addTeams(access)
 	access.IndexGroups()
+	k.checkOverridingRules(access)
 	return access
 }
 

@@ -52,6 +52,26 @@ func (k *rulesChecker) addTeams(access *policy.Access) {
 	k.addOfferedNamespaces(access)
 }
 
+// checkOverridingRules reports the rules under which no team can be created. The registry still
+// starts, because existing teams may rely on it.
+func (k *rulesChecker) checkOverridingRules(access *policy.Access) {
+	if !access.HasTeams() {
+		return
+	}
+	overridden := make(map[string][]string) // namespaces by the name of the rule
+	for _, namespace := range slices.Concat([]string{access.TeamPrefix}, access.OfferedNamespaces()) {
+		for _, rule := range access.RulesOverriding(namespace) {
+			overridden[rule] = append(overridden[rule], namespace)
+		}
+	}
+	for i, rule := range access.Rules {
+		if namespaces := overridden[rule.Name]; len(namespaces) > 0 {
+			text := fmt.Sprintf("every login may push or delete in the teams' repositories below %s; %s", firstFew(namespaces), policy.OverridingAdvice(namespaces[0]))
+			k.tolerate(fmt.Sprintf("policy.access[%d].repositories", i), text)
+		}
+	}
+}
+
 // otherOwner describes the homes or the mirror that a namespace overlaps, or returns "".
 func (k *rulesChecker) otherOwner(access *policy.Access, namespace string) string {
 	isOverlappingHome := func(pattern string) bool { return policy.IsHome(pattern) && policy.MayReach(pattern, namespace) }

@@ -2,6 +2,7 @@ package config_test
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 
@@ -110,4 +111,25 @@ func TestUnusedKeysOfTeamsAreNotCompared(t *testing.T) {
 	text, err := json.Marshal(s.Config.Policy)
 	require.NoError(t, err)
 	require.NotRegexp(t, "Except|Namespaces", string(text))
+}
+
+func TestRulesThatOverrideTeams(t *testing.T) {
+	for rule, want := range map[string]string{ // the teams that cannot be created
+		`["**"], push: [users]`:                "new shop",
+		`["**"], delete: ["group:all"]`:        "new shop",
+		`["**/cache"], push: [anonymous]`:      "new shop",
+		`["*"], push: [users]`:                 "shop",
+		`["**", "shop/**"], push: [users]`:     "new",
+		`["**", "teamsx/**"], push: [users]`:   "new shop",
+		`["**", "teams/**"], push: [users]`:    "",
+		`["teams/*/inbox/**"], push: [users]`:  "",
+		`["**"], pull: [users], push: [alice]`: "",
+		`["legacy/**"], push: [users]`:         "",
+	} {
+		s := mustLoad(t, embedded+"policy: {teams: {prefix: teams, namespaces: [shop]}, groups: {all: [users]}, access: [{name: a, repositories: "+rule+"}]}")
+		refused := slices.DeleteFunc([]string{"new", "shop"}, func(team string) bool { return s.Policy.Access.CheckNewTeam(team) == nil })
+		require.Equal(t, want, strings.Join(refused, " "), rule)
+		require.Equal(t, want != "", strings.Contains(strings.Join(s.Tolerated, ""), "every login may push or delete"), rule)
+		require.NoError(t, s.CheckServedRules(), "the registry still starts")
+	}
 }

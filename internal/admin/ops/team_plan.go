@@ -9,6 +9,7 @@ var PlanTeams = Op[PlanTeamsRequest, TeamPlan]{"teams/plan"}
 type PlanTeamsRequest struct {
 	File         string `json:"file" param:"required"`   // the YAML text
 	RemoveRobots bool   `json:"remove_robots,omitempty"` // also remove a team's own robots that the file lacks
+	AllTeams     bool   `json:"all_teams,omitempty"`     // refuse the request unless the user may see every team
 }
 
 // TeamPlan lists what would make the teams of a registry match a file.
@@ -17,6 +18,10 @@ type TeamPlan struct {
 	Changes []TeamChange `json:"changes"`
 	// What the changes leave unresolved: inactive members, suspended teams, and robots that stay.
 	Problems []string `json:"problems,omitempty"`
+	// The teams that the file omits, among those that the user may see. No change concerns them.
+	Omitted []string `json:"omitted,omitempty"`
+	// The warnings that the changes cause, such as the tokens that a removed lead leaves behind.
+	Warnings []string `json:"warnings,omitempty"`
 	// The reasons why the file cannot be applied.
 	Mistakes []FileMistake `json:"mistakes,omitempty"`
 }

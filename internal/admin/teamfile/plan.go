@@ -14,6 +14,8 @@ type Registry struct {
 	Teams map[string]ops.Team // all teams, by name
 	// Occupied holds the namespaces that have images but no team yet, by the name of their team.
 	Occupied map[string]string
+	// CheckNew fails if the access rules forbid a new team with this name.
+	CheckNew func(team string) error
 	// CheckMember fails unless a team can give a role to a name. It need not check that a team's
 	// robot exists.
 	CheckMember func(team, name string, role policy.Role) error
@@ -74,6 +76,9 @@ func (p *planner) planTeam(wanted Team) {
 		const text = `%s already has images, possibly deleted ones; to give them to the new team, first run "team create URL %s --adopt"`
 		p.refuse(wanted.Line, text, p.Occupied[wanted.Name], wanted.Name)
 	case !exists:
+		if err := p.CheckNew(wanted.Name); err != nil {
+			p.refuse(wanted.Line, "the team %q cannot be created, because %s", wanted.Name, err)
+		}
 		p.add(ops.TeamChange{Action: ops.TeamCreated, Team: wanted.Name})
 	case team.Suspended:
 		p.report("the team %q is suspended, and grants nothing until policy.teams gives it %s again", team.Name, team.Namespace)

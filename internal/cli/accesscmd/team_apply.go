@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
@@ -20,13 +21,12 @@ import (
 // AppliedTeams is the JSON output of "team apply".
 type AppliedTeams struct {
 	ops.TeamPlan
-	Applied  int      `json:"applied"` // how many of the changes were made
-	Warnings []string `json:"warnings,omitempty"`
+	Applied int `json:"applied"` // how many of the changes were made
 }
 
 type teamApplyFlags struct {
 	target.CallFlags
-	dryRun, check, removeRobots bool
+	dryRun, check, removeRobots, allTeams bool
 }
 
 func teamApplyCommand() *cobra.Command {
@@ -45,14 +45,15 @@ func teamApplyCommand() *cobra.Command {
 The command checks the whole file first. It then creates missing teams, sets the roles, and
 removes the members that a team's lists lack, whom you can add again. A team's own robots are
 removed only with --remove-robots, because the end of their tokens cannot be undone. Teams
-that the file omits are untouched, and no team is ever removed.
+that the file omits are untouched, and no team is ever removed. --dry-run and --check name
+those teams, and with --all-teams, they are a difference that makes the exit status 1.
 
 Changes need the password of an administrator, or of the teams' lead. A token with the admin
 permission suffices for --dry-run and --check.
 
 Exit status: 0 the teams match the file, or --dry-run found that it can be applied, 1 a robot
-stays, a member is inactive, a team is suspended, or --check found differences, 2 the file or
-the login was refused, 3 the command did not finish, so run it again.`,
+stays, a member is inactive, a team is suspended, or --check or --all-teams found differences,
+2 the file or the login was refused, 3 the command did not finish, so run it again.`,
 		Example: "  elliptics-registry team apply https://registry.example.com teams.yml --dry-run",
 		Args:    cobra.ExactArgs(1),
 		RunE:    cli.WithExitStatus(func(cmd *cobra.Command, args []string) error { return flags.run(cmd, args[0]) }),
@@ -60,6 +61,7 @@ the login was refused, 3 the command did not finish, so run it again.`,
 	cli.DryRunVar(cmd.Flags(), &flags.dryRun, "print the changes, but make none")
 	cmd.Flags().BoolVar(&flags.check, "check", false, "change nothing, and exit with 1 if the teams differ from the file")
 	cmd.Flags().BoolVar(&flags.removeRobots, "remove-robots", false, "also remove a team's own robots that the file lacks, which ends their tokens")
+	cmd.Flags().BoolVar(&flags.allTeams, "all-teams", false, "exit with 1 if the registry has a team that the file omits")
 	flags.FreeArguments = true
 	flags.GivesVerdict = true
 	flags.Add(cmd)
@@ -85,7 +87,7 @@ func (f *teamApplyFlags) run(cmd *cobra.Command, path string) error {
 		return err
 	}
 	return f.Call(cmd.Context(), func(c *target.Connection) error {
-		plan, err := apiclient.Do(cmd.Context(), c.Client, ops.PlanTeams, ops.PlanTeamsRequest{File: text, RemoveRobots: f.removeRobots})
+		plan, err := apiclient.Do(cmd.Context(), c.Client, ops.PlanTeams, ops.PlanTeamsRequest{File: text, RemoveRobots: f.removeRobots, AllTeams: f.allTeams})
 		if err != nil {
 			return err
 		}
@@ -101,8 +103,12 @@ func (f *teamApplyFlags) run(cmd *cobra.Command, path string) error {
 			for _, change := range plan.Changes {
 				fmt.Fprintln(out, "would", describeTeamChange(change))
 			}
+			warnOfEach(cmd, plan.Warnings)
 		default:
 			err = result.apply(cmd, c.Client, out)
+		}
+		if namesOmitted := f.dryRun || f.check || f.allTeams; namesOmitted && len(plan.Omitted) > 0 {
+			fmt.Fprintf(out, "the file omits %s: %s\n", english.Plural(len(plan.Omitted), "team", ""), strings.Join(plan.Omitted, ", "))
 		}
 		warnOfEach(cmd, plan.Problems)
 		if err == nil {
@@ -121,6 +127,7 @@ func refuseTeamFile(cmd *cobra.Command, path string, mistakes []ops.FileMistake)
 
 // apply stops at the first failure, because later changes rely on the earlier ones.
 func (a *AppliedTeams) apply(cmd *cobra.Command, client *apiclient.Client, out io.Writer) error {
+	a.Warnings = nil // The plan has only predicted them.
 	for _, change := range a.Changes {
 		changed, err := client.ChangeTeam(cmd.Context(), change)
 		if err != nil {
@@ -140,6 +147,8 @@ func (f *teamApplyFlags) verdict(plan ops.TeamPlan) error {
 	switch {
 	case f.check && len(plan.Changes) > 0:
 		return cli.ProblemsError{Err: errors.New("the teams differ from the file; apply the file, or correct it")}
+	case f.allTeams && len(plan.Omitted) > 0:
+		return cli.ProblemsError{Err: errors.New(`the registry has teams that the file omits; add them to the file, or remove them with "team rm"`)}
 	case len(plan.Problems) > 0 && !isOnlyPreview:
 		return cli.ProblemsError{Err: fmt.Errorf("the file cannot resolve %s; see the warnings", english.Plural(len(plan.Problems), "problem", ""))}
 	}

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -208,13 +209,44 @@ func (a *Access) RulesOpening(namespace string) (names []string) {
 func (a *Access) RulesExposing(namespace string) (names []string) {
 	ofAnyTeam := a.TeamPrefix + "/\x00/\x00" // Only wildcards match these components.
 	for _, r := range a.Rules {
-		mayChange := a.grants(&r, AnyAccount(), Push) || a.grants(&r, AnyAccount(), Delete)
 		mayPullAll := a.grants(&r, AnyAccount(), Pull) && r.Repositories.Match(ofAnyTeam)
-		if (mayChange || mayPullAll) && r.Repositories.Reaches(namespace) {
+		if (a.letsAnyoneChange(&r) || mayPullAll) && r.Repositories.Reaches(namespace) {
 			names = append(names, r.Name)
 		}
 	}
 	return names
+}
+
+// RulesOverriding returns those of RulesExposing that let everybody push or delete in a team's
+// namespace by accident: none of their patterns begins with the namespace or the prefix. For the
+// prefix itself, it considers all teams below it.
+func (a *Access) RulesOverriding(namespace string) (names []string) {
+	isDeliberate := func(pattern string) bool { return isWithin(pattern, namespace) || isWithin(pattern, a.TeamPrefix) }
+	isOwnable := func(pattern string) bool { return pattern != a.TeamPrefix }
+	for _, r := range a.Rules {
+		if a.letsAnyoneChange(&r) && slices.ContainsFunc(r.Repositories.Within(namespace), isOwnable) && !slices.ContainsFunc(r.Repositories, isDeliberate) {
+			names = append(names, r.Name)
+		}
+	}
+	return names
+}
+
+func (a *Access) letsAnyoneChange(r *AccessRule) bool {
+	return a.grants(r, AnyAccount(), Push) || a.grants(r, AnyAccount(), Delete)
+}
+
+// CheckNewTeam fails if RulesOverriding would leave a new team without protection.
+func (a *Access) CheckNewTeam(team string) error {
+	namespace := a.NamespaceOf(team)
+	if rules := a.RulesOverriding(namespace); len(rules) > 0 {
+		return fmt.Errorf("the access rule %q lets every login push or delete in %s; %s", rules[0], namespace, OverridingAdvice(namespace))
+	}
+	return nil
+}
+
+// OverridingAdvice says how to correct one of RulesOverriding.
+func OverridingAdvice(namespace string) string {
+	return "limit the rule to other repositories, or add the pattern " + namespace + "/** to it if that is intended"
 }
 
 // TeamRobot returns the user name of a team's robot, such as robot:ci@payments. No other robot has

@@ -45,6 +45,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the password file", Check: m.newPasswordCheck(), Interval: 5 * time.Second},
 		{Name: "the accounts", Check: m.registry.Logins.Users.Problems, Interval: 30 * time.Second},
 		{Name: "the teams", Check: m.suspendedTeamNotices, Shared: true, Interval: 5 * time.Second},
+		{Name: "the access to teams", Check: m.exposedTeamProblems, Shared: true, Interval: 5 * time.Second},
 		{Name: "the patterns of teams", Check: m.teamPatternNotices, Shared: true, Interval: 30 * time.Second},
 		{Name: "the issuers", Check: m.issuerProblems, Interval: 30 * time.Second},
 		{Name: "the signing keys", Check: m.unknownKeyNotices},

@@ -1045,6 +1045,7 @@ paths:
       summary: Check a file of teams, and list the changes that would make the teams match it
       description: >-
         It changes nothing. It requires the admin permission, or a lead of the teams that would change, with a password or a sign-in.
+        With all_teams, it always requires the admin permission.
       requestBody:
         required: true
         content:

@@ -105,6 +105,9 @@ func (h *Handler) createTeam(r *route.Request, request ops.CreateTeamRequest) (*
 	if t != nil {
 		return nil, route.InField("team", explainTeamError(teams.ErrExists))
 	}
+	if err := h.accessRules().CheckNewTeam(record.Team); err != nil {
+		return nil, route.NewProblem(http.StatusConflict, fmt.Sprintf("The team was not created, because %s.", err))
+	}
 	var lead policy.User
 	if name := strings.TrimSpace(request.Lead); name != "" {
 		if lead, err = h.findMember(r, record.Team, name, policy.Lead); err != nil {
@@ -263,14 +266,19 @@ func (h *Handler) addMember(r *route.Request, request ops.AddMemberRequest) (*ro
 	if err := h.setRole(r, t, user, role); err != nil {
 		return nil, explainTeamError(err)
 	}
-	warnings := append(h.peopleReader().MisspelledMember(r.Context(), name), accounts.CaseWarnings(name, t.Members)...)
+	return h.teamChanged(r, t, name, fmt.Sprintf("%s is now a %s", name, role), h.roleWarnings(r.Context(), t, name, role)...), nil
+}
+
+// roleWarnings returns the warnings about giving a role. t is the team before the change.
+func (h *Handler) roleWarnings(ctx context.Context, t *teams.Team, name string, role policy.Role) []string {
+	warnings := append(h.peopleReader().MisspelledMember(ctx, name), accounts.CaseWarnings(name, t.Members)...)
 	if own := name + "@" + t.Name; tokens.IsRobot(name) && t.Members[own].Role != "" {
 		warnings = append(warnings, fmt.Sprintf("%s is a robot outside the teams, whereas this team's own robot is %s", name, own))
 	}
 	if role != policy.Lead {
-		warnings = append(warnings, h.leftByLead(r.Context(), t, name)...)
+		warnings = append(warnings, h.leftByLead(ctx, t, name)...)
 	}
-	return h.teamChanged(r, t, name, fmt.Sprintf("%s is now a %s", name, role), warnings...), nil
+	return warnings
 }
 
 func (h *Handler) removeMember(r *route.Request, request ops.RemoveMemberRequest) (*route.Reply[ops.ChangedTeam], error) {
@@ -306,6 +314,7 @@ func (h *Handler) leftByLead(ctx context.Context, t *teams.Team, member string) 
 	}
 	rules := teamretention.LeftBehind(ctx, h.opt.Teams.Records(), []*teams.Team{t}, isCreator)
 	hooks := teamhooks.LeftBehind(ctx, h.opt.Teams.Records(), []*teams.Team{t}, isCreator)
-	secrets := h.peopleReader().LeftTokens(ctx, isCreator, func(owner string) bool { return policy.IsRobotOf(t.Name, owner) })
+	isRobot := func(owner string) bool { return policy.IsRobotOf(t.Name, owner) && t.Members[owner].Role != "" }
+	secrets := h.peopleReader().LeftTokens(ctx, isCreator, isRobot)
 	return slices.Concat(h.peopleReader().LastLead(ctx, t.Team, member), rules, hooks, secrets)
 }

@@ -30,6 +30,9 @@ func (h *Handler) planTeams(r *route.Request, request ops.PlanTeamsRequest) (pla
 	if !r.Viewer.Admin && !slices.ContainsFunc(slices.Collect(maps.Values(current.Teams())), r.Viewer.MayManageTeam) {
 		return plan, errNotLead
 	}
+	if request.AllTeams && !r.Viewer.Admin {
+		return plan, route.NewProblem(http.StatusForbidden, "Comparing all teams with a file requires the admin permission.")
+	}
 	file, err := teamfile.Parse([]byte(request.File))
 	if err != nil {
 		return plan, route.InField("file", route.BadRequest("The file cannot be read: %s.", err))
@@ -50,7 +53,53 @@ func (h *Handler) planTeams(r *route.Request, request ops.PlanTeamsRequest) (pla
 			return ops.TeamPlan{}, errNotLeadOf(change.Team)
 		}
 	}
-	return plan, nil
+	for _, t := range current.All() {
+		isListed := slices.ContainsFunc(file, func(listed teamfile.Team) bool { return listed.Name == t.Name })
+		if !isListed && r.Viewer.MaySeeTeam(t.Team) {
+			plan.Omitted = append(plan.Omitted, t.Name)
+		}
+	}
+	plan.Warnings, err = h.predictWarnings(r.Context(), current, plan.Changes)
+	return plan, err
+}
+
+// predictWarnings returns the warnings that the changes will cause, by making them in copies of the
+// teams.
+func (h *Handler) predictWarnings(ctx context.Context, current *teams.Snapshot, changes []ops.TeamChange) (warnings []string, _ error) {
+	local, err := h.localUsers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	copies := make(map[string]*teams.Team)
+	for _, change := range changes {
+		if copies[change.Team] == nil {
+			copies[change.Team] = copyOfTeam(current, change.Team)
+		}
+		t := copies[change.Team]
+		switch change.Action {
+		case ops.TeamCreated:
+		case ops.MemberRemoved:
+			warnings = append(warnings, h.leftByLead(ctx, t, change.Member)...)
+			delete(t.Members, change.Member)
+		default:
+			warnings = append(warnings, h.roleWarnings(ctx, t, change.Member, change.Role)...)
+			t.Members[change.Member] = policy.Member{Role: change.Role, Account: local[change.Member].Account}
+		}
+	}
+	return warnings, nil
+}
+
+// copyOfTeam returns a team whose members the caller may change. A missing team has none.
+func copyOfTeam(current *teams.Snapshot, name string) *teams.Team {
+	var copied teams.Team
+	roles := &policy.Team{Name: name, Members: make(map[string]policy.Member)}
+	if t := current.Find(name); t != nil {
+		copied = *t
+		roles.Namespace = t.Namespace
+		maps.Copy(roles.Members, t.Members)
+	}
+	copied.Team = roles
+	return &copied
 }
 
 // errNotLeadOf does not reveal whether a team exists.
@@ -65,7 +114,7 @@ func (h *Handler) describeForPlan(ctx context.Context, current *teams.Snapshot, 
 	if err != nil {
 		return teamfile.Registry{}, err
 	}
-	registry := teamfile.Registry{Teams: make(map[string]ops.Team), MaxMembers: teams.MaxMembers}
+	registry := teamfile.Registry{Teams: make(map[string]ops.Team), MaxMembers: teams.MaxMembers, CheckNew: h.accessRules().CheckNewTeam}
 	registry.CheckMember = func(team, name string, role policy.Role) error { return h.checkListedMember(team, name, role, local) }
 	for name, t := range current.Teams() {
 		registry.Teams[name] = h.describeTeam(t, local)

@@ -88,10 +88,11 @@ func (s planSite) roster() roster {
 }
 
 // change makes changes, after each of which every role must be an earlier one or a wanted one.
-func (s planSite) change(changes []ops.TeamChange, before, wanted roster) {
+func (s planSite) change(changes []ops.TeamChange, before, wanted roster) (warnings []string) {
 	for _, change := range changes {
-		_, err := s.client.ChangeTeam(s.t.Context(), change)
+		changed, err := s.client.ChangeTeam(s.t.Context(), change)
 		require.NoError(s.t, err, change)
+		warnings = append(warnings, changed.Warnings...)
 		now := s.roster()
 		for _, state := range []roster{before, now} {
 			for team, members := range state {
@@ -105,6 +106,7 @@ func (s planSite) change(changes []ops.TeamChange, before, wanted roster) {
 			}
 		}
 	}
+	return warnings
 }
 
 // randomRoster names some teams, and refers only to robots that it lists in their own teams.
@@ -156,9 +158,11 @@ func TestModelOfTeamFiles(t *testing.T) {
 				s.signInAsAdmin()
 				plan = s.plan(wanted.file(), removeRobots)
 			}
-			s.change(plan.Changes, before, wanted)
+			require.Equal(t, plan.Warnings, s.change(plan.Changes, before, wanted))
 			s.signInAsAdmin()
 			again := s.plan(wanted.file(), removeRobots)
+			omitted := slices.DeleteFunc(slices.Collect(maps.Keys(before)), func(team string) bool { return wanted[team] != nil })
+			require.ElementsMatch(t, omitted, again.Omitted)
 			require.Empty(t, again.Changes)
 			require.Empty(t, again.Mistakes)
 
