@@ -28,6 +28,7 @@ policy:
   access: [{name: all, repositories: ["**", "registry.example.com/shop/**"], pull: [anonymous], push: ["robot:ci"], scan: ["robot:scanner"]}]
   pull:
     - {name: scanned, repositories: ["**/shop/*"], severity: critical, grace: 0, mode: enforce, exempt: ["robot:ci"]}
+    - {name: cached, repositories: ["registry.example.com/**"], severity: critical, grace: 0, mode: report, exempt: ["robot:ci"]}
     - {name: signed, repositories: ["prod/**"], signers: [release], mode: enforce, exempt: ["robot:ci"]}
 `
 

@@ -57,7 +57,7 @@ policy:
   access: [{name: all, repositories: ["**"], push: [anna], delete: [anna], scan: [anna], pull: [anonymous]}, {name: admin, admin: [anna]}]
   immutable: [{name: releases, repositories: ["prod/**"], tags: ["v*"]}]
   quotas: [{name: all, repositories: ["**"], bytes: 1GiB, tags: 1000}]
-  pull: [{name: production, repositories: ["**"], severity: critical, grace: 20d, mode: enforce, approvers: [anna]}]
+  pull: [{name: production, repositories: ["**", "docker.io/**"], severity: critical, grace: 20d, mode: enforce, approvers: [anna]}]
   retention:
     - {name: newest, repositories: ["ci/**"], tags: ["*"], newest: 2, untagged: 15d}
     - {name: used, repositories: ["prod/**"], tags: ["*"], pushed: 12d, pulled: 20d, untagged: 25d}

@@ -65,7 +65,7 @@ type Settings struct {
 	Unsupported []string
 	// Tolerated lists values that are certainly mistakes, but that an earlier version of this
 	// program accepted. They make the check-config command fail, but a starting registry only logs
-	// them, except for those of CheckRules.
+	// them, except for those of CheckServedRules.
 	Tolerated []string
 	// Warnings lists keys and variables that probably do not have the intended effect. They
 	// fail check-config only with --strict.
@@ -180,13 +180,13 @@ func loadWith(path string, complete func(*yaml.Node)) (*Settings, error) {
 }
 
 // Reread loads the current content of s.File in the same way as s was loaded. It is for a running
-// registry, so it also fails if CheckRules does.
+// registry, so it also fails if CheckServedRules does.
 func (s *Settings) Reread() (*Settings, error) {
 	current, err := s.loadAgain()
 	if err != nil {
 		return nil, err
 	}
-	if err := current.CheckRules(); err != nil {
+	if err := current.CheckServedRules(); err != nil {
 		return nil, err
 	}
 	return current, nil

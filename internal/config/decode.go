@@ -111,7 +111,7 @@ func (d *decoder) add(to *mistakes, key, text string) {
 func (d *decoder) warn(key, text string) { d.add(&d.warnings, key, text) }
 
 // tolerate reports a mistake that fails check-config, but does not prevent a start, because earlier
-// versions accepted it. See CheckRules for the exceptions.
+// versions accepted it. See CheckServedRules for the exceptions.
 func (d *decoder) tolerate(key, text string) { d.add(&d.tolerated, key, text) }
 
 // refuse reports a mistake that prevents the registry from starting. It reports nothing if decoding

@@ -141,7 +141,7 @@ func (s *Settings) Propose(text string) (*Proposed, error) {
 	if wrong := slices.DeleteFunc(d.wrong, isElsewhere); len(wrong) > 0 {
 		return nil, wrong.withoutLines()
 	}
-	if wrong := d.tolerated.inRules(); len(wrong) > 0 {
+	if wrong := d.tolerated.inServedRules(); len(wrong) > 0 {
 		return nil, wrong.withoutLines()
 	}
 	warnings := slices.DeleteFunc(slices.Concat(d.tolerated, d.warnings), isElsewhere)

@@ -64,8 +64,8 @@ func (k *rulesChecker) pullRules(c *Config, access *policy.Access) (rules []poli
 		if (&policy.Rules{Access: access}).Exempts(&rule, policy.User{}) {
 			k.refuse(k.at+"exempt", "anonymous stands for everybody, so the rule would have no effect; name the clients")
 		}
-		if upstream := unenforcedUpstream(c, t.Repositories); rule.Enforce && upstream != "" {
-			k.checkUnenforced(c, &rule, upstream)
+		if rule.Enforce {
+			k.checkUnenforced(c, &t, &rule)
 		}
 		if upstream := bareUpstream(c, &rule); rule.Enforce && upstream != "" {
 			k.refuse(k.at+"repositories", fmt.Sprintf("bad value %q: it matches no repository of that upstream; write %s/**", upstream, upstream))
@@ -121,31 +121,38 @@ func (k *rulesChecker) checkSeverity(access *policy.Access, t *PullRule) {
 	}
 }
 
-// checkUnenforced warns of an enforced rule that only reports in the cache of an upstream. If the
-// registry can have no repository in which the rule is enforced, it refuses the rule.
-func (k *rulesChecker) checkUnenforced(c *Config, rule *policy.PullRule, upstream string) {
+// checkUnenforced reports an enforced rule that would only report in the cache of an upstream,
+// unless another rule says that this is intended. If the registry can have no repository in which
+// the rule is enforced, even loading fails.
+func (k *rulesChecker) checkUnenforced(c *Config, t *PullRule, rule *policy.PullRule) {
 	isOnlyCache := c.Mirror.Only && len(c.Follow) == 0
 	namesUpstream := slices.ContainsFunc(c.Mirror.Names(), func(name string) bool { return len(rule.PatternsWithin(name)) > 0 })
-	if isOnlyCache && !namesUpstream {
-		k.refuse(k.at+"mode", "the rule can enforce nothing, because all repositories are mirrored and none of its patterns begins with an upstream's name; "+
-			"write mode: report, which refuses nothing, or add a pattern such as "+upstream+"/**, which starts to refuse images")
-		return
+	for _, upstream := range c.Mirror.Names() {
+		all := upstream + "/**"
+		reportsInstead := func(other PullRule) bool {
+			hasSameSigners := slices.Equal(slices.Sorted(slices.Values(other.Signers)), slices.Sorted(slices.Values(t.Signers)))
+			return other.Mode == "report" && other.Severity == t.Severity && hasSameSigners && slices.Contains(other.Repositories, all)
+		}
+		switch {
+		case !onlyReportsIn(rule, upstream):
+		case isOnlyCache && !namesUpstream:
+			k.refuse(k.at+"mode", "the rule can enforce nothing, because all repositories are mirrored and none of its patterns begins with an upstream's name; "+
+				"write mode: report, which refuses nothing, or add a pattern such as "+all+", which starts to refuse images")
+			return
+		case !slices.ContainsFunc(c.Policy.Pull, reportsInstead):
+			k.tolerate(k.at+"mode", fmt.Sprintf("the rule matches cached repositories of %s, but would only report there; to enforce it, add the pattern %s; "+
+				"to keep reporting, add a rule with that pattern, mode: report, and the same signers and severity", upstream, all))
+		}
 	}
-	k.warn(k.at+"mode", "in mirrored repositories, the rule only reports; to enforce it there, add a pattern such as "+upstream+"/**")
 }
 
-// unenforcedUpstream returns an upstream in whose cache some of the patterns only report, or "".
-func unenforcedUpstream(c *Config, patterns []string) string {
-	for _, r := range c.Mirror.Registries {
-		onlyReports := func(pattern string) bool {
-			first, _, _ := strings.Cut(pattern, "/")
-			return first != r.Name && policy.Patterns{first}.Match(r.Name) && pattern != "*"
-		}
-		if slices.ContainsFunc(patterns, onlyReports) && !slices.Contains(patterns, r.Name+"/**") {
-			return r.Name
-		}
-	}
-	return ""
+// onlyReportsIn reports whether a rule matches cached repositories of an upstream that none of its
+// enforced patterns names.
+func onlyReportsIn(rule *policy.PullRule, upstream string) bool {
+	enforced := rule.PatternsWithin(upstream)
+	isUnenforced := func(pattern string) bool { return pattern != upstream && !slices.Contains(enforced, pattern) }
+	others := slices.DeleteFunc(slices.Clone(rule.Repositories), func(pattern string) bool { return slices.Contains(enforced, pattern) })
+	return !slices.Contains(enforced, upstream+"/**") && slices.ContainsFunc(others.Within(upstream), isUnenforced)
 }
 
 // bareUpstream returns an upstream whose name is a rule's only pattern for it, or "".

@@ -39,13 +39,14 @@ func TestPullRule(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, s.Policy.Pull, 1)
 	require.Contains(t, strings.Join(s.Warnings, "\n"), "the exception has ended")
-	require.NotContains(t, strings.Join(s.Warnings, "\n"), "only reports")
+	require.NotContains(t, strings.Join(s.Tolerated, "\n"), "only report")
 }
 
 func TestPatternsThatOnlyReportInACache(t *testing.T) {
 	for patterns, want := range map[string]string{
 		"**": "docker.io", "**/shop/*": "docker.io", "{ghcr.io,quay.io}/**": "ghcr.io", "** docker.io/**": "ghcr.io", "** docker.io/a/**": "docker.io",
-		"docker.io/library/*": "", "prod/**": "", "*": "", "** docker.io/** ghcr.io/**": "",
+		"docker.io/library/*": "", "prod/**": "", "*": "", "** docker.io/** ghcr.io/**": "", "docker.*": "",
+		"*/a/* docker.io/a/* ghcr.io/a/*": "",
 	} {
 		s, err := config.Load(file(t, embedded+`
 mirror: {registries: [docker.io, ghcr.io]}
@@ -54,9 +55,32 @@ policy:
   pull: [{name: gate, severity: high, grace: 0, mode: enforce, repositories: ["`+strings.ReplaceAll(patterns, " ", `", "`)+`"]}]
 `))
 		require.NoError(t, err)
-		_, advice, _ := strings.Cut(strings.Join(s.Warnings, "\n"), "the rule only reports; to enforce it there, add a pattern such as ")
+		_, advice, _ := strings.Cut(strings.Join(s.Tolerated, "\n"), "would only report there; to enforce it, add the pattern ")
 		upstream, _, _ := strings.Cut(advice, "/")
 		require.Equal(t, want, upstream, patterns)
+	}
+}
+
+func TestRuleThatOnlyReportsInACacheStopsOnlyTheServer(t *testing.T) {
+	const both = `repositories: ["docker.io/**", "ghcr.io/**"], grace: 0, `
+	for other, isAccepted := range map[string]bool{
+		both + "mode: report, severity: high":                                    true,
+		both + "mode: report, severity: critical":                                false,
+		both + "mode: enforce, severity: high":                                   false,
+		`repositories: ["docker.io/**"], grace: 0, mode: report, severity: high`: false,
+	} {
+		section := `
+policy:
+  access: [{name: all, repositories: ["**"], pull: [anonymous], scan: ["robot:scanner"]}]
+  pull: [{name: gate, severity: high, grace: 0, mode: enforce, repositories: ["**"]}, {name: cache, ` + other + "}]\n"
+		s := mustLoad(t, embedded+"mirror: {registries: [docker.io, ghcr.io]}"+section)
+		require.NoError(t, s.CheckRules(), "commands keep working")
+		_, reloadErr := s.Reread()
+		_, planErr := s.Propose(section)
+		for _, err := range []error{s.CheckServedRules(), reloadErr, planErr} {
+			require.Equal(t, isAccepted, err == nil, "%s: %v", other, err)
+		}
+		require.Equal(t, isAccepted, len(s.Tolerated) == 0, other)
 	}
 }
 

@@ -5,14 +5,21 @@ import (
 	"slices"
 	"strings"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 )
 
 // CheckRules returns an error with a line for each mistake in a retention or immutable rule. Such
 // a mistake can cost images, so nothing may enforce these rules. Loading tolerates it, so that
 // backups and repairs keep working.
-func (s *Settings) CheckRules() error {
-	wrong := s.tolerated.inRules()
+func (s *Settings) CheckRules() error { return s.errorOf(s.tolerated.inRules()) }
+
+// CheckServedRules is CheckRules for a server. It also fails for a pull rule that would not be
+// enforced where it says so, which concerns no command.
+func (s *Settings) CheckServedRules() error { return s.errorOf(s.tolerated.inServedRules()) }
+
+func (s *Settings) errorOf(wrong mistakes) error {
 	if len(wrong) == 0 {
 		return nil
 	}
@@ -26,6 +33,14 @@ func (m mistakes) inRules() mistakes {
 	})
 }
 
+// inServedRules adds the mistakes that checkUnenforced finds to those of inRules.
+func (m mistakes) inServedRules() mistakes {
+	unenforced := slices.DeleteFunc(slices.Clone(m), func(one mistake) bool {
+		return !isBelow(one.key, "policy.pull") || !strings.HasSuffix(one.key, ".mode")
+	})
+	return append(m.inRules(), unenforced...)
+}
+
 // checkEmptyKeys reports the keys of the current rule that have no value, as an unset template
 // variable leaves them.
 func (k *rulesChecker) checkEmptyKeys() {
@@ -34,10 +49,12 @@ func (k *rulesChecker) checkEmptyKeys() {
 		name, value := rule.Content[i].Value, rule.Content[i+1]
 		text, isText := yamldoc.Text(value)
 		isEmpty := yamldoc.IsNull(value) || (isText && strings.TrimSpace(text) == "")
-		// An environment variable removes a key with a null that has no place in any YAML text.
-		isRemoved := yamldoc.IsNull(value) && value.Line == 0
-		if isEmpty && !isRemoved {
+		if isEmpty && !isRemoved(value) {
 			k.tolerate(k.at+name, "has no value; give a value, or remove the key")
 		}
 	}
 }
+
+// isRemoved reports whether an environment variable has removed a key, which leaves a null that has
+// no place in any YAML text.
+func isRemoved(value *yaml.Node) bool { return yamldoc.IsNull(value) && value.Line == 0 }

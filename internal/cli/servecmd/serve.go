@@ -94,7 +94,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if restore && settings.Config.Bucket.URL == "" {
 				return cli.Usagef("--restore needs --bucket, or bucket.url in the configuration")
 			}
-			if err := settings.CheckRules(); err != nil {
+			if err := settings.CheckServedRules(); err != nil {
 				return cli.UsageError{Err: err}
 			}
 			if err := settings.Storage.CheckCluster(); err != nil {
