@@ -198,7 +198,7 @@ func TestClaimsLeaveTheMarker(t *testing.T) {
 		require.NoError(t, site.Start())
 		site.Stop()
 		data := filetest.Read(t, filepath.Join(site.Dir, "data", "logins.json"))
-		require.JSONEq(t, `{"logins": true, "rules": true, "variable": false}`, data, "the start keeps what the recovery has stored")
+		require.Equal(t, layout.Marker{Logins: true, Rules: true}, registrytest.Decode[layout.Marker](t, data), "the start keeps what the recovery has stored")
 	})
 	t.Run("refused claim", func(t *testing.T) {
 		t.Parallel()

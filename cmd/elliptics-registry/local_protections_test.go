@@ -2,6 +2,7 @@ package main
 
 import (
 	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
@@ -19,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
@@ -121,4 +124,19 @@ func TestProtectionsFollowTheConfiguration(t *testing.T) {
 	filetest.Write(t, recorded, "{")
 	require.Contains(t, remove().ErrOut, "give the registry's configuration with --config")
 	require.Zero(t, clitest.Run(t, "ls", "--data", data).Status, "damaged rules do not prevent reading")
+}
+
+func TestUnwrittenProtectionsAreAProblem(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	site := clitest.NewSite(t, "")
+	site.Serve().Image("shop/app", "v1", "anna", "released", nil)
+	obstacle := filepath.Join(site.Dir, "data", "protections.json")
+	clitest.WriteWithParents(t, filepath.Join(obstacle, "file"), "")
+	site.Configure("", "policy: {immutable: [{name: releases, repositories: ['**'], tags: ['v*']}]}\n")
+	require.NoError(t, site.Server.Reload())
+	problemtest.Registry{URL: site.Base}.Rehearse(t, "protections-not-stored", func(problem.Problem) {
+		require.NoError(t, os.RemoveAll(obstacle))
+	})
+	require.Contains(t, clitest.Run(t, "rm", "shop/app:v1", "--dry-run", "--data", filepath.Dir(obstacle)).ErrOut, "immutable")
 }

@@ -67,10 +67,8 @@ func isRefusal(err error) bool { return errors.As(err, new(exposure.Refusal)) }
 // updateMarker records the logins of this start. It retries and watches the record in the
 // background.
 func (s *Server) updateMarker(ctx context.Context) (stop func()) {
-	if s.settings.Storage.Embedded != "" && s.storage.OwnsDirectory() {
-		if err := s.markerFile.Update(s.settings); err != nil {
-			s.log.Warn("cannot record the logins in the data directory, so a start without them may not be refused", "error", err)
-		}
+	if err := s.markerFile.Update(s.settings, s.registry.Files); err != nil {
+		s.log.Warn("cannot record the logins in the data directory, so a start without them may not be refused", "error", err)
 	}
 	if s.markerRecord == nil {
 		return func() {}

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/certtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/envtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
@@ -97,7 +98,7 @@ func start(dir string, s *config.Settings, habits ...string) error {
 	if err := f.Check(s); err != nil {
 		return err
 	}
-	return f.Update(s)
+	return f.Update(s, datadir.NewKeeper(datadir.Dir{Path: dir}))
 }
 
 func TestSequencesOfStarts(t *testing.T) {
@@ -205,4 +206,15 @@ func TestDamagedMarkerStillRefuses(t *testing.T) {
 		require.NoError(t, start(dir, load("passwords rules")))
 		require.ErrorContains(t, start(dir, load("passwords")), "has had access rules")
 	}
+}
+
+func TestChangedBitInTheMarkerLiftsNoRules(t *testing.T) {
+	load, dir := loader(t), t.TempDir()
+	require.NoError(t, start(dir, load("passwords rules")))
+	file := filepath.Join(dir, "logins.json")
+	intact := filetest.Read(t, file)
+	filetest.Write(t, file, strings.Replace(intact, "rules", "rulds", 1))
+	require.ErrorContains(t, start(dir, load("passwords"), "policy.access"), "has had access rules")
+	require.NoError(t, start(dir, load("passwords rules"), "policy.access"))
+	require.Equal(t, intact, filetest.Read(t, file))
 }

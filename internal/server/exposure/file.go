@@ -10,16 +10,13 @@ import (
 )
 
 // File is the marker in a data directory.
-type File struct {
-	Marker
-	dir string
-}
+type File struct{ Marker }
 
 // ReadFile reads the marker of a data directory. It needs no open storage. If the file is missing
 // or damaged, it asks hadSection which sections of the configuration the directory has seen.
 func ReadFile(s *config.Settings, hadSection func(key string) bool) (File, error) {
-	f := File{dir: s.Storage.Embedded}
-	text, err := datadir.Logins.Read(f.dir)
+	var f File
+	text, err := datadir.Logins.Read(s.Storage.Embedded)
 	isIntact := false
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -37,11 +34,11 @@ func ReadFile(s *config.Settings, hadSection func(key string) bool) (File, error
 	return f, nil
 }
 
-// Update adds the logins of the settings to the file. The caller must own the data directory.
-func (f File) Update(s *config.Settings) error {
+// Update adds the logins of the settings to the file, which files writes.
+func (f File) Update(s *config.Settings, files *datadir.Keeper) error {
 	next := f.after(s)
 	if !next.Logins {
 		return nil
 	}
-	return datadir.Dir{Path: f.dir}.Write(datadir.Logins, next.encode())
+	return files.Set(datadir.Logins, next.encode())
 }

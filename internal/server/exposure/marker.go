@@ -1,10 +1,10 @@
 package exposure
 
 import (
-	"encoding/json"
 	"fmt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 )
 
 // Marker records what has ever protected a store. The zero value is that of a new store.
@@ -19,15 +19,15 @@ type Marker struct {
 // parseMarker takes any text that is not a marker for evidence of logins. That covers damage, and
 // the word "required" that earlier versions stored on groups.
 func parseMarker(text []byte) (m Marker, isIntact bool) {
-	if json.Unmarshal(text, &m) == nil && m.Logins {
+	if datadir.Decode(text, &m) == nil && m.Logins {
 		return m, true
 	}
 	return Marker{Logins: true}, false
 }
 
 func (m Marker) encode() []byte {
-	text, _ := json.Marshal(m) // Booleans always have an encoding.
-	return append(text, '\n')
+	text, _ := datadir.Encode(m) // Booleans always have an encoding.
+	return text
 }
 
 // after returns the marker of the store once it has been served with the given settings.

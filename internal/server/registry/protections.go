@@ -1,11 +1,9 @@
 package registry
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"path/filepath"
 	"time"
 
@@ -80,39 +78,44 @@ func protectionsIn(dir string) (recorded protections, _ error) {
 		return recorded, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(text, &recorded)
+		err = datadir.Decode(text, &recorded)
+	}
+	if err == nil && recorded.isEmpty() {
+		err = errors.New("it is damaged, because it holds no rule")
 	}
 	if err != nil {
 		name := filepath.Join(dir, datadir.Protections.Name())
-		return recorded, fmt.Errorf("cannot read the registry's rules from %s: %w; give the registry's configuration with --config", name, err)
+		return recorded, fmt.Errorf("cannot read the registry's rules from %s: %w; give the registry's configuration with --config, or restart the registry, which rewrites the file", name, err)
 	}
 	return recorded, nil
 }
 
-// protectionsRecorder returns a function that stores the protections for ApplyProtections. Only the
-// rules can change while the registry runs.
-func protectionsRecorder(storage config.Parameters, public exposure.Upstreams, ownsDirectory func() bool, log *slog.Logger) func(*policy.Rules) {
-	dir := datadir.Dir{Path: storage.Embedded, IsOwned: ownsDirectory}
-	return func(rules *policy.Rules) {
-		p := protections{KeepDeleted: storage.KeepDeleted, PublicCache: public}
-		if rules != nil {
-			p.Immutable = rules.Immutable
-			p.Quotas = rules.Quotas
-			p.Retention = rules.Retention
-		}
-		if err := p.write(dir); err != nil {
-			log.Warn("cannot store the rules in the data directory: commands need --config to obey them", "error", err)
-		}
+// recordProtections stores the protections for ApplyProtections. Only the rules can change while
+// the registry runs.
+func (h *Registry) recordProtections(rules *policy.Rules) {
+	p := protections{KeepDeleted: h.Settings.Storage.KeepDeleted, PublicCache: h.publicCache}
+	if rules != nil {
+		p.Immutable = rules.Immutable
+		p.Quotas = rules.Quotas
+		p.Retention = rules.Retention
+	}
+	text, err := p.encode()
+	if err == nil {
+		err = h.Files.Set(datadir.Protections, text)
+	}
+	if err != nil {
+		h.log.Warn("cannot store the rules in the data directory: commands need --config to obey them", "error", err)
 	}
 }
 
-func (p protections) write(dir datadir.Dir) error {
-	text, err := json.MarshalIndent(p, "", "  ")
-	if err != nil {
-		return err
+// encode returns nil if there are no protections, for which the file must be missing.
+func (p *protections) encode() ([]byte, error) {
+	if p.isEmpty() {
+		return nil, nil
 	}
-	if string(text) == "{}" {
-		return dir.Remove(datadir.Protections)
-	}
-	return dir.Write(datadir.Protections, text)
+	return datadir.Encode(p)
+}
+
+func (p *protections) isEmpty() bool {
+	return len(p.Immutable)+len(p.Quotas)+len(p.Retention)+len(p.PublicCache) == 0 && p.KeepDeleted == 0
 }

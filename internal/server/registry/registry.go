@@ -10,7 +10,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/catchup"
@@ -23,6 +22,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/login"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
@@ -90,7 +91,9 @@ type Registry struct {
 	created  chan struct{} // closed when New has succeeded
 	log      *slog.Logger
 
-	recordProtections func(*policy.Rules)
+	// Files writes the files that protect the data directory from commands and later starts.
+	Files       *datadir.Keeper
+	publicCache exposure.Upstreams
 }
 
 // Hooks tell the server what happens in a registry. They are called only while it serves.
@@ -159,7 +162,9 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	if err := h.checkCompatibility(checking); ready.IsIncompatible(err) {
 		return nil, err
 	}
-	h.recordProtections = protectionsRecorder(s.Storage, parts.PublicCache, h.Storage.OwnsDirectory, log)
+	h.Files = datadir.NewKeeper(datadir.Dir{Path: s.Storage.Embedded, IsOwned: h.Storage.OwnsDirectory})
+	h.closers = append(h.closers, loop.Start(context.Background(), h.Files.Run))
+	h.publicCache = parts.PublicCache
 	h.recordProtections(s.Policy)
 	ready.LogUnsetClock(log)
 	if err := h.newFollowers(parts.followed); err != nil {

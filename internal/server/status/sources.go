@@ -37,6 +37,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the unused rules", Check: m.unusedRuleProblems, Shared: true, Interval: checksInterval},
 		{Name: "the recent failures", Check: m.failureProblems},
 		{Name: "the data directory", Check: m.newDirectoryCheck(), Interval: 5 * time.Second},
+		{Name: "the protections in the data directory", Check: m.registry.Files.Problems},
 		{Name: "the previous data directory", Check: m.changedDirectoryNotices},
 		{Name: "the data files", Check: m.lostRecordProblems, Interval: 5 * time.Second},
 		{Name: "lost revocations", Check: m.suspensionProblems, Interval: 5 * time.Second},
