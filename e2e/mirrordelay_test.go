@@ -34,10 +34,10 @@ func TestMirrorDelaysAHijackedTag(t *testing.T) {
 		if mirror != nil {
 			mirror.stop()
 		}
-		text := fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nbucket: {url: '%s', askowner: false}\n", data, bucketURL)
+		text := fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nbucket: {url: '%s', askowner: false, restore: true}\n", data, bucketURL)
 		text += fmt.Sprintf("mirror: {space: %s, registries: [{name: upstream.test, url: 'http://%s', check: 0s, delay: %s}]}\n", space, upstream.addr, delay)
 		filetest.Write(t, config, text)
-		mirror = startProgram(t, program, s3.env(s3.writer), registryLine, "serve", "--restore", "--listen", address, "--config", config)
+		mirror = startProgram(t, program, s3.env(s3.writer), registryLine, "serve", "--listen", address, "--config", config)
 		awaitHTTP(t, mirror.url("/readyz"), http.StatusOK)
 	}
 	tool := func(args ...string) string {

@@ -47,10 +47,12 @@ type recoveryBed struct {
 
 func newRecoveringServer(t *testing.T, s *s3Server) *recoveryBed {
 	m := &machine{name: "server", listen: "127.0.0.1:" + freePort(t), data: filepath.Join(t.TempDir(), "data")}
-	m.args = []string{"serve", "--restore", "--listen", m.listen, "--config", writeConfig(t, "embedded: "+m.data)}
+	m.args = []string{"serve", "--listen", m.listen, "--config", writeConfig(t, "embedded: "+m.data)}
 	w := newTestbed(t, "elliptics-registry", 0)
 	w.registries[0] = m
-	return newRecoveryBed(w, s, m)
+	b := newRecoveryBed(w, s, m)
+	b.env = append(b.env, "REGISTRY_BUCKET_RESTORE=true") // Unlike --restore, the key allows the first start.
+	return b
 }
 
 func newRecoveryBed(w *testbed, s *s3Server, machines ...*machine) *recoveryBed {

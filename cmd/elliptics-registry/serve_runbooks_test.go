@@ -97,6 +97,11 @@ func followScript(t *testing.T, endpoint, script, config string, want strangersG
 		if strings.HasPrefix(line, "init ") {
 			line += " --tls proxy" // The default needs Let's Encrypt.
 		}
+		if strings.HasPrefix(line, "bucket policy ") { // TestRunbookForALostConfiguration copies the rules.
+			file := filepath.Join(dir, "config.yml")
+			filetest.Write(t, file, setupLine.ReplaceAllString(filetest.Read(t, file), ""))
+			continue
+		}
 		cmd := clitest.Program(t, env, strings.Fields(line)...)
 		cmd.Dir = dir
 		out, err := cmd.CombinedOutput()

@@ -306,6 +306,7 @@ health:
 #  stoptimeout: 10s                   # how long a stopping server waits for the backup of its last changes
 #  local: 200GiB                      # keep about this much on each disk, and the other layers only in the bucket; default: everything
 #  restore: true                      # an empty registry recovers from the bucket when it starts; default: it refuses a used bucket
+#  setup: 7GQ2M4XK5ZB3                # a random value from "init"; a recovery is refused unless the backup was made with it
 #  askowner: true                     # that recovery is refused if the previous registry still runs; false: it takes over
 #follow:                  # keep copies of other registries' repositories: see docs/recipes/second-site.md
 #  - name: hq

@@ -50,6 +50,13 @@ type Options struct {
 	// InheritMarker gets the backup's marker before each claim of the bucket, and must store it.
 	// Its error prevents the claim. It may be nil.
 	InheritMarker func(context.Context, layout.Marker) error
+	// Settings returns the settings for new snapshots, and a different pointer after each change.
+	// If the result is nil, snapshots carry the earlier settings forward. If the function is nil,
+	// they have none.
+	Settings func() *layout.Settings
+	// Setup is the value of bucket.setup. A restored store claims the bucket only if it passes
+	// CheckSetup.
+	Setup string
 	// Exclusive means that no other process uses the registry's storage. This process can then take
 	// the backup's lease at once, without waiting for the lease of a crashed process to expire.
 	Exclusive bool

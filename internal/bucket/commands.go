@@ -104,6 +104,11 @@ func leftBehindBy(origin layout.Name, h *layout.History) []string {
 
 // claim starts a branch that supersedes all others, and returns the listing that it has used.
 func (b *Backup) claim(ctx context.Context, s *state.State, takeOver bool) (*layout.History, error) {
+	if isRecovery := s.Restore != nil || s.Drill; isRecovery {
+		if err := CheckSetup(ctx, b.bucket, b.opt.Setup); err != nil {
+			return nil, err
+		}
+	}
 	id, written, err := identify(ctx, b.bucket, s)
 	if takeOver && (errors.Is(err, ErrForeign) || errors.Is(err, ErrEvictedMissing)) {
 		if err = nil; !written {

@@ -105,7 +105,8 @@
 // during the load, the loaded data is erased, and the load is repeated.
 //
 // Each snapshot carries the store's marker, which says whether the registry has had logins. Every
-// claim first adds the backup's marker to the store's own (marker.go).
+// claim first adds the backup's marker to the store's own (marker.go). Snapshots also carry the
+// server's rules, but only for an operator who has lost the configuration (settings.go).
 //
 // # Tests
 //

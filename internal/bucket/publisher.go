@@ -42,10 +42,11 @@ type publisher struct {
 	parts      map[string]layout.Part // the catalog parts that a new snapshot can reuse, by fingerprint
 	// head names the last snapshot that the publisher has written. It is zero until the publisher
 	// has checked that no new sweep threatens that snapshot's objects (see publish).
-	head      layout.Name
-	headParts []layout.Part
-	problems  int       // the number of items that the snapshot in head could not include (Snapshot.Problems)
-	waiting   []pending // the snapshots whose uploads have not finished, oldest first
+	head         layout.Name
+	headParts    []layout.Part
+	headSettings *layout.Settings
+	problems     int       // the number of items that the snapshot in head could not include (Snapshot.Problems)
+	waiting      []pending // the snapshots whose uploads have not finished, oldest first
 
 	history    *layout.History // the last listing of the snapshots
 	sweepDue   bool
@@ -381,8 +382,12 @@ func (p *publisher) capture(ctx context.Context) error {
 	p.hourlyDue = false
 	parts, problems := p.contents.Parts(), p.contents.Problems()
 	unchanged := slices.EqualFunc(parts, p.headParts, func(a *contents.Part, b layout.Part) bool { return a.Fingerprint == b.Fingerprint })
-	if !unchanged || p.head.IsZero() || len(problems) != p.problems || p.state.Value.IsHourOver(began) {
-		if err := p.publish(ctx, parts); err != nil {
+	settings, err := p.settings(ctx)
+	if err != nil {
+		return err
+	}
+	if !unchanged || p.head.IsZero() || len(problems) != p.problems || settings != p.headSettings || p.state.Value.IsHourOver(began) {
+		if err := p.publish(ctx, parts, settings); err != nil {
 			return err
 		}
 	}
@@ -401,11 +406,12 @@ func (p *publisher) capture(ctx context.Context) error {
 // publish writes a snapshot with the result of the last scan. It then lists the sweeps, and fails
 // if a new one may have condemned an object that the snapshot needs. That sweep may have missed the
 // new snapshot, and may therefore delete the object.
-func (p *publisher) publish(ctx context.Context, parts []*contents.Part) (err error) {
+func (p *publisher) publish(ctx context.Context, parts []*contents.Part, settings *layout.Settings) (err error) {
 	s := &p.state.Value
 	snapshot := &layout.Snapshot{Time: p.opt.Now().UTC(), Complete: s.Complete, Kinds: p.contents.Kinds(), Problems: len(p.contents.Problems())}
 	snapshot.Manifests, snapshot.Tags = p.contents.Count()
 	snapshot.Attended = p.opt.Server
+	snapshot.Settings = settings
 	noteRecovery(snapshot, s.Recovery)
 	if p.opt.Marker != nil {
 		marker, err := p.opt.Marker(ctx)
@@ -441,6 +447,7 @@ func (p *publisher) publish(ctx context.Context, parts []*contents.Part) (err er
 	}
 	p.head = name
 	p.headParts = snapshot.Parts
+	p.headSettings = settings
 	p.problems = snapshot.Problems
 	p.inventory.sweeps = sweeps
 	return nil

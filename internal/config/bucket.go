@@ -33,6 +33,9 @@ type Bucket struct {
 	Local Size
 	// Restore makes an empty registry recover from the backup in the bucket when it starts.
 	Restore bool
+	// Setup is a random value from "init". A recovery is refused if the backup was not made with
+	// it, because the file is then a new one, without the lost file's rules.
+	Setup string
 	// AskOwner makes a recovery first ask whether the registry that owns the bucket still runs. If
 	// that registry answers, the recovery is refused. Default: true.
 	AskOwner *bool

@@ -57,6 +57,9 @@ type Settings struct {
 	// an empty one at another path, and "" otherwise. It is known only with --remember.
 	PreviousDirectory string
 	AuthNone          AuthNone
+	// MustRestore means that an empty registry does not start unless its bucket holds a backup. The
+	// flag --restore sets it, but bucket.restore does not.
+	MustRestore bool
 
 	// Ignored lists the keys of a docker-registry 0.9 configuration file that have no effect in
 	// this registry, each with the reason.

@@ -127,6 +127,9 @@ type Snapshot struct {
 	// Marker says whether the registry has had logins. It is nil in snapshots that were written by
 	// older versions of the program.
 	Marker *Marker `json:"marker,omitempty"`
+	// Settings comes from the configuration of the server that wrote this snapshot or an earlier
+	// one. It is nil in snapshots that were written by older versions of the program.
+	Settings *Settings `json:"settings,omitempty"`
 	// Unrecovered lists what the writer's recovery at the time Recovered could not restore, so that
 	// the next recovery can repeat the warning.
 	Unrecovered []images.Problem `json:"unrecovered,omitempty"`

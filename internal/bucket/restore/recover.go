@@ -33,7 +33,7 @@ import (
 // other error, an operator must intervene.
 func (r *Restore) Recover(ctx context.Context) (_ *Report, err error) {
 	ctx = s3.WithBackoff(ctx)
-	begun, err := r.backup.Restoring(ctx)
+	begun, err := r.begin(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -49,6 +49,8 @@ type Options struct {
 	Claim bool
 	// InheritMarker is bucket.Options.InheritMarker. It applies only with Claim.
 	InheritMarker func(context.Context, layout.Marker) error
+	// Setup is bucket.Options.Setup. It applies only with Claim.
+	Setup string
 	// WithoutConfig means that the caller has no configuration file; see
 	// bucket.Options.HistoryIsDefault.
 	WithoutConfig bool
@@ -116,7 +118,7 @@ type Restore struct {
 // New returns a Restore. The store must have been opened without policies, because a policy could
 // refuse an image that is being restored.
 func New(store *images.Store, b *layout.Bucket, opt Options) *Restore {
-	return &Restore{store: store, bucket: b, backup: bucket.New(store, b, bucket.Options{InheritMarker: opt.InheritMarker}), opt: opt}
+	return &Restore{store: store, bucket: b, backup: bucket.New(store, b, bucket.Options{InheritMarker: opt.InheritMarker, Setup: opt.Setup}), opt: opt}
 }
 
 // Progress returns how much has been copied, and the total number of bytes to copy. Both results
@@ -134,10 +136,11 @@ func (r *Restore) IsAsking() bool { return r.asking.Load() }
 
 // Run restores the chosen snapshot, or continues an interrupted restore. The store cannot be served
 // until Run has succeeded. The report is nil if Run fails before it begins to copy. Run can fail
-// with bucket.ErrNotEmpty, ErrNoBackup, ErrChoice, ErrNoRoom, or ErrHasLogins.
+// with bucket.ErrNotEmpty, bucket.ErrOtherSetup, ErrNoBackup, ErrChoice, ErrNoRoom, or
+// ErrHasLogins.
 func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 	ctx = s3.WithBackoff(ctx)
-	begun, err := r.backup.Restoring(ctx)
+	begun, err := r.begin(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -175,6 +178,16 @@ func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 		report.Superseded, err = r.backup.FinishRestore(ctx, r.opt.Claim)
 	}
 	return r.complete(ctx, report, err)
+}
+
+// begin returns the mark of an unfinished restore, or nil. It fails at once if the claim would be
+// refused after the load.
+func (r *Restore) begin(ctx context.Context) (*state.Restore, error) {
+	begun, err := r.backup.Restoring(ctx)
+	if err == nil && r.opt.Claim {
+		err = bucket.CheckSetup(ctx, r.bucket, r.opt.Setup)
+	}
+	return begun, err
 }
 
 func (r *Restore) admit(ctx context.Context, source *Source) error {

@@ -35,7 +35,7 @@ func Bucket() *cobra.Command {
 		Short: "Show and control the continuous backup to an S3 bucket",
 		Args:  cobra.NoArgs,
 	}
-	cmd.AddCommand(bucketStatusCommand(), bucketSyncCommand(), bucketSnapshotsCommand(), bucketClaimCommand(), bucketDropCommand())
+	cmd.AddCommand(bucketStatusCommand(), bucketSyncCommand(), bucketSnapshotsCommand(), bucketPolicyCommand(), bucketClaimCommand(), bucketDropCommand())
 	return cmd
 }
 
@@ -123,8 +123,9 @@ func (t *bucketTool) backup() (*bucket.Backup, error) {
 	evict.Attach(t.store, b, nil)
 	marker := t.marker()
 	return bucket.New(t.store, b, bucket.Options{
-		KeepInPlace: true, Command: true, Marker: marker.Read, InheritMarker: marker.Inherit,
-		Tokens: tokens.New(t.storage.Store(), tokens.Options{}).Save, Exclusive: t.isAlone(), Logger: slog.Default(),
+		KeepInPlace: true, Command: true, Marker: marker.Read, InheritMarker: marker.Inherit, Setup: t.settings.Config.Bucket.Setup,
+		Settings: func() *layout.Settings { return nil }, // Only a server's settings are the registry's.
+		Tokens:   tokens.New(t.storage.Store(), tokens.Options{}).Save, Exclusive: t.isAlone(), Logger: slog.Default(),
 	}), nil
 }
 
@@ -324,7 +325,7 @@ the bucket lacks are lost.`,
 		if errors.Is(err, bucket.ErrForeign) || errors.Is(err, bucket.ErrEvictedMissing) {
 			return cli.ProblemsError{Err: err}
 		} else if err != nil {
-			return err
+			return asChoiceError(err)
 		}
 		t.remindOfLogins()
 		return t.finishSync(t.sync(defaultSyncTimeout))

@@ -131,6 +131,7 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	}
 	f.options.Erase = t.storage.Erase
 	f.options.InheritMarker = t.marker().Inherit
+	f.options.Setup = t.settings.Config.Bucket.Setup
 	f.options.WithoutConfig = t.settings.File == ""
 	// Detach the bucket, so that the image store accepts manifests whose blobs stay in the bucket.
 	// With a bucket attached, the store would first insist on verifying that the bucket has those
@@ -264,8 +265,10 @@ func runRestore(t *bucketTool, r *restore.Restore) (*restore.Report, error) {
 // arguments. Examples are an unknown snapshot and a destination that is not empty. It returns other
 // errors unchanged.
 func asChoiceError(err error) error {
-	if errors.Is(err, restore.ErrChoice) || errors.Is(err, restore.ErrNoBackup) || errors.Is(err, restore.ErrNoRoom) || errors.Is(err, bucket.ErrNotEmpty) {
-		return cli.UsageError{Err: err}
+	for _, mistake := range []error{restore.ErrChoice, restore.ErrNoBackup, restore.ErrNoRoom, bucket.ErrNotEmpty, bucket.ErrOtherSetup} {
+		if errors.Is(err, mistake) {
+			return cli.UsageError{Err: err}
+		}
 	}
 	return err
 }

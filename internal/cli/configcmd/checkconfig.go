@@ -31,8 +31,9 @@ For the package's bucket, the key may also be in /etc/default/elliptics-registry
 
 The command fails for the errors that keep "serve" from starting, and for values that
 cannot mean what they appear to. "serve" refuses such values in retention and immutable
-rules, and only logs the others. The command warns about questionable settings, such as
-those without an effect. With --strict, it fails for these too.
+rules, and an enforced pull rule that would only report in the cache. It only logs the
+others. The command warns about questionable settings, such as those without an effect.
+With --strict, it fails for these too.
 
 It also fails if the data directory has had logins or access rules that the file lacks.
 It does not check whether an address or the data directory is in use, whether that
@@ -263,6 +264,11 @@ func (f *checkConfigFlags) checkBucket(parent context.Context, s *config.Setting
 		defer cancel()
 		err = bucket.CheckPartSize(ctx, b)
 	}
+	if err == nil && isEmptySingleServer(s) {
+		ctx, cancel := context.WithTimeout(parent, f.timeout)
+		defer cancel()
+		err = bucket.CheckSetup(ctx, b, s.Config.Bucket.Setup)
+	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("%s did not answer in time; check the endpoint and the network, or raise --timeout", b)
 	}
@@ -271,4 +277,13 @@ func (f *checkConfigFlags) checkBucket(parent context.Context, s *config.Setting
 		found = append(found, "warning: "+local.VersioningWarning)
 	}
 	return found, err
+}
+
+// isEmptySingleServer reports whether the next start can get its data only from the bucket.
+func isEmptySingleServer(s *config.Settings) bool {
+	if s.Storage.Embedded == "" || len(s.Storage.Cluster) > 0 {
+		return false
+	}
+	groups, _ := node.Groups(s.Storage.Embedded) // checkStorage has reported any error.
+	return len(groups) == 0
 }

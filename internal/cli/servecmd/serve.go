@@ -90,6 +90,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			}
 			if cmd.Flags().Changed("restore") {
 				settings.Config.Bucket.Restore = restore
+				settings.MustRestore = restore
 			}
 			if restore && settings.Config.Bucket.URL == "" {
 				return cli.Usagef("--restore needs --bucket, or bucket.url in the configuration")
@@ -161,7 +162,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 	cmd.Flags().StringSliceVar(&cluster, "cluster", nil, "`machines` of the cluster, including this one, as in reg1,reg2,reg3")
 	cli.PathVar(cmd.Flags(), &secret, "secret", "", "`file` with the secret of the cluster, see cluster secret")
 	cmd.Flags().StringVar(&bucketURL, "bucket", "", "`URL` of an S3 bucket to back up to continuously, as in s3://images/production")
-	cmd.Flags().BoolVar(&restore, "restore", false, "if the registry is empty, recover it from the backup in its bucket")
+	cmd.Flags().BoolVar(&restore, "restore", false, "if the registry is empty, recover it from the backup in its bucket, and fail if there is none")
 	known.add(cmd.Flags())
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, acceptLossUsage)
 	return cmd

@@ -129,8 +129,30 @@ func (l *Loader) prepare(ctx context.Context, storage *backend.Storage, b *layou
 			// registry to repair the store.
 			return nil
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return l.checkFirstStart(ctx, store, b)
 	})
+}
+
+// checkFirstStart handles a registry that was asked to recover, but has found nothing to load. If
+// the registry is empty, the prefix may be mistyped.
+func (l *Loader) checkFirstStart(ctx context.Context, store *images.Store, b *layout.Bucket) error {
+	if !l.settings.Config.Bucket.Restore {
+		return nil
+	}
+	isNew, err := bucket.IsNew(ctx, store)
+	switch {
+	case images.IsLost(err):
+	case err != nil:
+		return err
+	case isNew && l.settings.MustRestore:
+		return fmt.Errorf("%s %w; check the prefix, or omit --restore to start an empty registry", b, restore.ErrNoBackup)
+	case isNew:
+		l.log.Info("the prefix holds no backup to recover, so the registry starts empty", "bucket", b.String())
+	}
+	return nil
 }
 
 func usedBucketError(b *layout.Bucket, remedy string) error {
@@ -208,7 +230,7 @@ func (l *Loader) recoverFrom(ctx context.Context, b *layout.Bucket, storage *bac
 	opt := restore.Options{
 		Claim: !options.ReadOnly(l.settings.Config), Jobs: restore.DefaultJobs, Room: storage.Free, Erase: storage.Erase,
 		Tokens: tokens.New(records, tokens.Options{}).Restore, TempDir: l.settings.Storage.Embedded, Quotas: l.settings.Policy,
-		WithoutConfig: l.settings.File == "",
+		WithoutConfig: l.settings.File == "", Setup: l.settings.Config.Bucket.Setup,
 	}
 	if opt.Claim {
 		// The claim checks the marker again. This check only spares the operator a long wait.
@@ -238,6 +260,9 @@ func (l *Loader) recoverFrom(ctx context.Context, b *layout.Bucket, storage *bac
 	stop := l.reportRecovery(ctx, r)
 	report, err := r.Recover(ctx)
 	stop()
+	if errors.Is(err, bucket.ErrOtherSetup) {
+		return exposure.Refusal(fmt.Sprintf("cannot recover from %s: %v", b, err))
+	}
 	if err != nil {
 		return err
 	}

@@ -90,7 +90,7 @@ func (h *Registry) newBackup(ctx context.Context, b *layout.Bucket) error {
 		History: options.BucketHistory(h.Settings.Config), Tokens: h.Tokens.Save, Exclusive: standalone, Member: h.Storage.Cluster != nil, KeepInPlace: h.Storage.Node == nil,
 		HasPeers: h.hasPeers, Server: !options.ReadOnly(h.Settings.Config), Tasks: h.Records.Tasks(), Logger: h.log,
 		Writes: single.Writes, SetVolatile: single.SetVolatile, HistoryIsDefault: h.Settings.Config.Bucket.History == 0,
-		Marker: exposure.Stored{Settings: h.Settings, Records: h.Storage.Store()}.ReadServed,
+		Marker: exposure.Stored{Settings: h.Settings, Records: h.Storage.Store()}.ReadServed, Settings: h.savedSettings.Load,
 	})
 	h.Tokens.Withhold(h.Backup.Withholds)
 	if users := h.Logins.Users; users != nil {
@@ -113,6 +113,19 @@ func (h *Registry) newBackup(ctx context.Context, b *layout.Bucket) error {
 		_ = refresh()
 	}
 	return nil
+}
+
+// saveSettings gives the backup the settings for its next snapshots. A server without any
+// configuration keeps those that the backup has, because their file may be lost.
+func (h *Registry) saveSettings(s *config.Settings) {
+	text, err := s.SavedYAML()
+	if err != nil {
+		h.log.Warn("cannot add the current rules to the backup", "error", err)
+		return
+	}
+	if s.File != "" || text != "" {
+		h.savedSettings.Store(&layout.Settings{YAML: text, Needs: s.SectionsOfPolicy(), Setup: s.Config.Bucket.Setup})
+	}
 }
 
 // hasPeers reports whether this server is known to belong to a cluster of several machines.

@@ -5,10 +5,12 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"sync/atomic"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -94,6 +96,8 @@ type Registry struct {
 	// Files writes the files that protect the data directory from commands and later starts.
 	Files       *datadir.Keeper
 	publicCache exposure.Upstreams
+	// savedSettings is the part of the latest configuration that the backup carries.
+	savedSettings atomic.Pointer[layout.Settings]
 }
 
 // Hooks tell the server what happens in a registry. They are called only while it serves.
@@ -166,6 +170,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	h.closers = append(h.closers, loop.Start(context.Background(), h.Files.Run))
 	h.publicCache = parts.PublicCache
 	h.recordProtections(s.Policy)
+	h.saveSettings(s)
 	ready.LogUnsetClock(log)
 	if err := h.newFollowers(parts.followed); err != nil {
 		return nil, err
@@ -277,6 +282,7 @@ func (h *Registry) SetRules(s *config.Settings, log *slog.Logger) error {
 	h.PullRules.Configure(rules, trust)
 	h.Notifier.SetEndpoints(s.Config.Notifications.Endpoints)
 	h.recordProtections(rules)
+	h.saveSettings(s)
 	return nil
 }
 
