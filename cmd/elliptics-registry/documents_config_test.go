@@ -64,6 +64,7 @@ var pagePrerequisites = map[string]string{
 	"homes.md":       "auth: {oidc: [{name: company, issuer: 'https://example.com', audience: a}]}",
 	"harbor.md":      readyForTeams,
 	"webhooks.md":    readyForTeams,
+	"access.md":      readyForTeams,
 	"teams.md":       readyForTeams,
 	"kubernetes.md":  clusterSettings,
 	"lost-quorum.md": clusterSettings,
