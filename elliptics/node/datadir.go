@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/internal/claim"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/internal/unixsock"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filelock"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
@@ -272,12 +273,12 @@ func openLocks(path string, openFlags int) (dirLocks, error) {
 // tryLock takes both locks or neither. It returns false if another process holds one of them.
 func (l dirLocks) tryLock(exclusive bool) (bool, error) {
 	for i, f := range l {
-		ok, err := tryLock(f, exclusive)
+		ok, err := filelock.Try(f, exclusive)
 		if ok || i == 0 && err != nil { // ignore an error for l[0], because some file systems cannot lock directories
 			continue
 		}
 		for _, taken := range l[:i] {
-			unlock(taken)
+			filelock.Unlock(taken)
 		}
 		return false, err
 	}
@@ -288,7 +289,7 @@ func (l dirLocks) close() {
 	for _, f := range l {
 		// Unlock explicitly, because closing is not always enough. If this process is starting a
 		// child, the child holds a copy of the descriptor, and thus the lock, until it calls exec.
-		unlock(f)
+		filelock.Unlock(f)
 		f.Close()
 	}
 }

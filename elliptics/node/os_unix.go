@@ -13,26 +13,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 )
 
-// tryLock takes an exclusive or shared lock on f without blocking. It returns false if a
-// conflicting lock exists. The lock is released when f is closed or the process dies.
-func tryLock(f *os.File, exclusive bool) (bool, error) {
-	how := syscall.LOCK_SH
-	if exclusive {
-		how = syscall.LOCK_EX
-	}
-	for {
-		err := syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB)
-		switch {
-		case err == nil:
-			return true, nil
-		case errors.Is(err, syscall.EWOULDBLOCK):
-			return false, nil
-		case !errors.Is(err, syscall.EINTR):
-			return false, err
-		}
-	}
-}
-
 // syncDir syncs a directory, which makes the creation, renaming, and removal of its files durable.
 func syncDir(path string) error {
 	dir, err := os.Open(path)
@@ -41,9 +21,6 @@ func syncDir(path string) error {
 	}
 	return errors.Join(fsync.File(dir), dir.Close())
 }
-
-// unlock releases the lock of tryLock.
-func unlock(f *os.File) { _ = syscall.Flock(int(f.Fd()), syscall.LOCK_UN) }
 
 // withOwner extends a permission error with the user that runs this process, and the owner of the
 // inaccessible file. It prints numeric IDs, because users in a container may have no names.
