@@ -94,6 +94,8 @@ type put struct {
 
 	written bool // the request has begun to write the manifest or its tags
 	quota   putQuota
+
+	endIntent func() // see Change.EndIntent
 }
 
 // PutManifest stores a manifest and sets tags. If a reference is missing, it fails with
@@ -171,6 +173,10 @@ func (p *put) run(ctx context.Context) (*db.Manifest, error) {
 // runLocked executes the request. The caller has already locked the request's tags.
 func (p *put) runLocked(ctx context.Context) (*db.Manifest, error) {
 	s, repository := p.store, p.repository
+	if len(p.Tags) > 0 && !p.Unreported {
+		p.endIntent = s.beginIntent(ctx, p.change(p.Tags))
+		defer endIntent(ctx, p.endIntent)
+	}
 	p.set = make(map[string]bool)
 	p.skipsBackrefs = s.catalogued.get(p.key) != 0 && !p.byDigest()
 	var rec *format.Record

@@ -92,7 +92,7 @@ func (p *put) changeTags(ts format.Timestamp, tags []*db.Tag, exists bool) ([]ta
 		if p.conditional() {
 			at = last.Next()
 		}
-		state := db.TagChange{Digest: p.Digest, By: p.tagger(), Undeleted: p.restore != nil, Rank: p.Rank.UTC()}
+		state := db.TagChange{Digest: p.Digest, By: p.tagger(), Undeleted: p.restore != nil, Rank: p.Rank.UTC(), Unreported: p.Unreported}
 		rec, err := t.ChangedRecord(p.repository, state, at, now)
 		if err != nil {
 			return nil, err

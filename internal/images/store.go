@@ -45,6 +45,8 @@ type Store struct {
 	records *store.Records
 	watcher func(context.Context, Change) // called after each change; nil unless Watch has set it
 
+	intentWatcher func(context.Context, Change) (end func()) // nil unless WatchIntents has set it
+
 	bucket Bucket // holds the content of evicted blobs; nil unless SetBucket has set it
 
 	originKnown atomic.Bool

@@ -42,6 +42,10 @@ func (u *undeletion) restoreRepository(ctx context.Context) error {
 			manifests = append(manifests, d)
 		}
 	}
+	if !u.request.DryRun {
+		// A request waits only briefly for all of its intents, so the later ones need this cover.
+		defer endIntent(ctx, u.beginIntent(ctx, Change{Repository: u.request.Repository, By: u.request.By}))
+	}
 	workers, batchSize := 1, restoresPerSync
 	if u.records.Groups().Syncer() == nil && !u.request.DryRun {
 		workers, batchSize = maxConcurrentRestores, max(1, len(manifests))

@@ -21,6 +21,10 @@ type Change struct {
 	Size      int64    // the manifest's size in bytes; 0 for a deletion
 	Tags      []string // the tags that now point to Digest, or that were deleted
 	By        string   // the user, or a name in parentheses for the registry's own work; "" if unknown
+
+	// EndIntent, unless it is nil, ends the intent that has preceded the change (see WatchIntents).
+	// The watcher may call it, so that it can store the change and the end with one write.
+	EndIntent func()
 }
 
 // Watch makes the Store call watcher after each change that it writes, in any operation. A repeated
@@ -30,6 +34,31 @@ type Change struct {
 // The watcher receives the context of the operation. It may block only briefly, and must not modify
 // the Change. Watch must be called before the Store is used concurrently.
 func (s *Store) Watch(watcher func(context.Context, Change)) { s.watcher = watcher }
+
+// WatchIntents makes the Store call begin before an operation sets tags, because a crash can
+// separate their write from its report. The Change is the intended one. It has only a repository
+// and a user if the tags are not known yet.
+//
+// Unless end is nil, the Store calls it after it has reported the operation's changes, or when the
+// operation has failed. It does not after a failed sync, whose writes may appear after a restart.
+// end must be idempotent. WatchIntents must be called before the Store is used concurrently.
+func (s *Store) WatchIntents(begin func(context.Context, Change) (end func())) {
+	s.intentWatcher = begin
+}
+
+// beginIntent returns nil if no watcher has recorded the intent.
+func (s *Store) beginIntent(ctx context.Context, c Change) (end func()) {
+	if s.intentWatcher == nil {
+		return nil
+	}
+	return s.intentWatcher(ctx, c)
+}
+
+func endIntent(ctx context.Context, end func()) {
+	if end != nil {
+		kv.WhenDurable(ctx, end)
+	}
+}
 
 func (s *Store) report(ctx context.Context, c Change) {
 	if s.watcher != nil {
@@ -65,7 +94,12 @@ func (p *put) report(ctx context.Context, existed bool, changes []tagChange) {
 			return
 		}
 	}
-	p.store.report(ctx, Change{
+	p.store.report(ctx, p.change(tags))
+}
+
+func (p *put) change(tags []string) Change {
+	return Change{
 		Repository: p.repository, Digest: p.Digest, MediaType: p.doc.MediaType, Size: int64(len(p.Content)), Tags: tags, By: p.tagger(),
-	})
+		EndIntent: p.endIntent,
+	}
 }

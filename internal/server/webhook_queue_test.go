@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -24,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamhooks"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
@@ -58,9 +61,9 @@ func TestATeamsEventsSurviveARestartUnlessTheyAreOld(t *testing.T) {
 	require.Contains(t, r.teamPage(""), "The webhook “deploy” is failing")
 	require.Regexp(t, `(?s)shop/<wbr>a\*.*failing: 503`, r.teamPage("/webhooks"))
 
-	r.pushWithoutEvent("shop/api", "v4")
+	r.pushWithoutEvent("shop/api", "v1")
 	r.restart()
-	require.Equal(t, 3, r.teamHook().Waiting)
+	require.Equal(t, 4, r.teamHook().Waiting)
 	repair()
 	r.restart()
 	requireSoon(t, func() bool { return r.teamHook().Waiting == 0 }, "the events do not arrive")
@@ -68,15 +71,46 @@ func TestATeamsEventsSurviveARestartUnlessTheyAreOld(t *testing.T) {
 	for _, d := range received() {
 		tags = append(tags, registrytest.Decode[envelope](t, d.body).Events[0].Target.Tag)
 	}
-	require.Subset(t, tags, []string{"v2", "v3"})
-	require.NotContains(t, tags, "v1")
-	require.Equal(t, "v2", tags[len(tags)-1])
+	require.Equal(t, []string{"v2", "v3", "v2", "v1"}, slices.Compact(tags)) // A shutdown can repeat an event.
 	require.Equal(t, 1, r.teamHook().Lost)
-	require.Contains(t, r.teamPage("/activity?filter=dropped"), "1 lost, because a later tag was set")
+	require.Contains(t, r.teamPage("/activity?filter=dropped"), "1 lost, because a later release")
 	require.NotContains(t, r.teamPage(""), "is failing")
 }
 
-// pushWithoutEvent sets a tag as another machine does.
+func TestLostReleaseIsAProblemUntilItIsDismissed(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	receiver := newFlakyServer(t, respondWith(http.StatusUnprocessableEntity))
+	r := configFile{more: "notifications: {endpoints: [{name: deploy, url: '" + receiver.url + "', tags: ['*']}]}"}.start(t)
+	pushImage(t, r.url, "", "app", "1")
+	r.status().Rehearse(t, "webhook-events-lost", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "the receiver answered 422")
+		_, err := r.Storage().SetDismissed(t.Context(), p.ID, true)
+		require.NoError(t, err)
+	})
+}
+
+func TestEventsSurviveARestartOnGroups(t *testing.T) {
+	longtest.Skip(t)
+	server.SetFlushTimeout(t, time.Millisecond)
+	receiver, received := newReceiver(t)
+	repair := receiver.failWith(respondWith(http.StatusServiceUnavailable))
+	r := configFile{
+		elliptics: onCluster(ellipticstest.Start(t, 1)), http: "addr: " + porttest.Address(t),
+		more: "notifications: {endpoints: [{name: deploy, url: '" + receiver.url + "', tags: ['*']}]}",
+	}.start(t)
+	r.status().Rehearse(t, "webhook-queue-in-memory", func(p problem.Problem) {
+		require.Contains(t, p.Remedy, "XDG_STATE_HOME")
+		t.Setenv("XDG_STATE_HOME", t.TempDir())
+		r.restart()
+	})
+	pushImage(t, r.url, "", "app", "v1")
+	r.restart()
+	repair()
+	requireSoon(t, func() bool { return len(received()) > 0 }, "the event does not arrive")
+}
+
+// pushWithoutEvent sets a tag as a local command does.
 func (r *running) pushWithoutEvent(repository, tag string) {
 	store, err := images.New(r.Storage().Store(), images.Options{})
 	require.NoError(r.t, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 )
 
 // markerFile is the value of --remember: the path of a file that is used to detect an unmounted
@@ -36,15 +37,11 @@ func defaultMarkers(s *config.Settings) (ofData, ofConfig markerFile) {
 	if s.File == "" || s.Storage.Embedded == "" || !s.HasLogins() || isRefilled(s) {
 		return "", ""
 	}
-	state := os.Getenv("XDG_STATE_HOME")
+	state := datadir.UserState()
 	if state == "" {
-		home, err := os.UserHomeDir()
-		if err != nil {
-			return "", ""
-		}
-		state = filepath.Join(home, ".local", "state")
+		return "", ""
 	}
-	dir, data := local.Absolute(filepath.Join(state, "elliptics-registry")), local.Absolute(s.Storage.Embedded)
+	dir, data := local.Absolute(state), local.Absolute(s.Storage.Embedded)
 	// A marker inside the data directory would vanish with it.
 	if strings.HasPrefix(dir, data+string(filepath.Separator)) || !isWritable(dir) {
 		return "", ""

@@ -55,6 +55,8 @@ type TagChange struct {
 	// Rank is when an imported tag was pushed to its source, or zero; see Tag.RankOf. Earlier
 	// releases ignore it. They would count periods from it if it replaced one of the other times.
 	Rank time.Time `json:"o,omitzero"`
+	// Unreported is true if the change was hidden from webhooks, as in a follower's first copy.
+	Unreported bool `json:"q,omitempty"`
 }
 
 // MaxHistory limits the number of states in a tag's history, so that a tag can be loaded with a

@@ -43,6 +43,7 @@ var (
 	// it.
 	WebhookQueue     = File{"webhook-queue", 0o600}
 	NextWebhookQueue = File{"webhook-queue.next", 0o600}
+	webhookLock      = File{"webhook-queue.lock", 0o600} // only in a LockedDir
 )
 
 // maxSize limits how many bytes Read accepts.

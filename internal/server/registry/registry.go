@@ -27,7 +27,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/login"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamhooks"
@@ -84,6 +83,7 @@ type Registry struct {
 	Trail       *trail.Writer // nil without logins, and if log.keep is 0
 	AuditSearch *auditsearch.Searcher
 	trailDir    trail.Dir
+	queueDir    *datadir.LockedDir // holds the webhook events; nil except on Elliptics groups
 	// finishTrail stops the trail's maintenance, and uploads the rest. It is nil without Trail.
 	finishTrail func(context.Context) error
 
@@ -130,6 +130,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	h.openTrail(parts.Bucket)
 	h.Notifier = h.newNotifier()
 	h.Images.Watch(h.notifyOfChange)
+	h.Images.WatchIntents(h.notifyOfIntent)
 	h.closers = append(h.closers, h.Images.WatchTeamRules(), h.watchDenylist())
 	h.Service = login.NewService(&h.Logins, login.Options{
 		Settings: s, Records: h.Records, Rules: h.Images.Rules, Secret: h.Images.SharedSecret,
@@ -252,19 +253,6 @@ func (h *Registry) onEvent(r *http.Request, e api.Event) {
 	h.auditPull(r, e)
 }
 
-// notifyOfChange sends the webhook event for a change of a manifest or a tag.
-func (h *Registry) notifyOfChange(ctx context.Context, c images.Change) {
-	e := api.Event{Action: api.ActionPush, Repository: c.Repository, Digest: c.Digest, Tags: c.Tags, MediaType: c.MediaType, Size: c.Size, User: c.By}
-	if c.Deleted {
-		e.Action = api.ActionDelete
-	}
-	var cause *http.Request
-	if x := observe.FromContext(ctx); x != nil {
-		cause = x.Request
-	}
-	h.Notify(cause, e)
-}
-
 // SetRules replaces the policies, the trusted keys, and the webhooks.
 func (h *Registry) SetRules(s *config.Settings, log *slog.Logger) error {
 	trust, err := loadTrust(s, log)
@@ -320,6 +308,9 @@ func (h *Registry) Close() {
 	// The background work can send events, and the notifier can write to the trail.
 	if h.Notifier != nil {
 		h.Notifier.Close()
+	}
+	if h.queueDir != nil {
+		h.queueDir.Close()
 	}
 	h.closeTrail()
 }

@@ -5,14 +5,22 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/webhook"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -23,6 +31,7 @@ const hookReadTimeout = 5 * time.Second
 func (h *Registry) newNotifier() *webhook.Notifier {
 	opt := webhook.Options{
 		Public: h.PublicURL, Tasks: h.Records.Tasks(), Log: h.log, Now: func() time.Time { return h.Records.Now().Time() },
+		IsShared: h.Storage.Node == nil || h.Storage.Cluster != nil,
 		OnTeamLoss: func(l webhook.TeamLoss) {
 			change := fmt.Sprintf("%s: %d lost, because %s", l.Webhook, l.Events, l.Reason)
 			h.Audit.Write(access.Record{Action: access.ActionTeamWebhookLoss, User: "(registry)", Team: l.Team, Changes: []string{change}})
@@ -30,8 +39,53 @@ func (h *Registry) newNotifier() *webhook.Notifier {
 	}
 	if path := h.Settings.Storage.Embedded; path != "" {
 		opt.Disk = datadir.Dir{Path: path, IsOwned: h.Storage.OwnsDirectory}
+	} else if path := queueDirectory(h.Settings); path != "" {
+		h.queueDir = datadir.NewLockedDir(path)
+		opt.Disk = h.queueDir
 	}
 	return webhook.New(h.Settings.Config, opt)
+}
+
+// queueDirectory returns where a registry on Elliptics groups stores its webhook events, or "".
+func queueDirectory(s *config.Settings) string {
+	if dir := trail.DirOf(s); !dir.IsTemporary {
+		return dir.Path
+	}
+	state := datadir.UserState()
+	file, err := filepath.Abs(s.File)
+	if state == "" || s.File == "" || err != nil {
+		return ""
+	}
+	return filepath.Join(state, "webhooks-"+digest.FromString(file).Encoded()[:16])
+}
+
+var errNoQueueDirectory = errors.New("this registry has no directory for them")
+
+// whyEventsAreVolatile returns nil unless a restart would lose the events of a running webhook.
+func (h *Registry) whyEventsAreVolatile() error {
+	switch {
+	case h.Settings.Storage.Embedded != "", !h.Notifier.HasWebhooks():
+		return nil
+	case h.queueDir == nil:
+		return errNoQueueDirectory
+	}
+	return h.queueDir.Claim()
+}
+
+var eventsInMemory = problem.Define("webhook-queue-in-memory", problem.Notice)
+
+// WebhookProblems reports lost events, a queue that is not stored, and the endpoints for which an
+// event has waited for longer than grace.
+func (h *Registry) WebhookProblems(grace time.Duration) []problem.Problem {
+	list := h.Notifier.Problems(grace)
+	if h.backupStatus().State != bucket.StateDrill {
+		list = append(list, h.Notifier.LossProblems()...)
+	}
+	if err := h.whyEventsAreVolatile(); err != nil {
+		list = append(list, eventsInMemory.New(fmt.Sprintf("Webhook events wait only in memory, so a restart loses them: %v", err),
+			"Set log.audit to a file, or the variable XDG_STATE_HOME to a directory, on a persistent disk. Use a path that no other registry uses, and restart."))
+	}
+	return list
 }
 
 // startWebhooks starts the webhooks of teams, and the events of the previous run. It tries that
@@ -40,6 +94,9 @@ func (h *Registry) newNotifier() *webhook.Notifier {
 func (h *Registry) startWebhooks(ctx context.Context) {
 	_ = h.TeamHooks.Sync(ctx) // Run tries again.
 	h.closers = append(h.closers, loop.Start(context.Background(), h.TeamHooks.Run))
+	if err := h.whyEventsAreVolatile(); err != nil {
+		h.log.Warn("webhook events wait only in memory, so a restart loses them; see the command status", "reason", err)
+	}
 	resume := func(ctx context.Context, timeout time.Duration) (bool, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
@@ -60,15 +117,35 @@ func (h *Registry) startWebhooks(ctx context.Context) {
 	}))
 }
 
-// Notify sends a change or a finding to the webhooks. A machine can start without its storage, so
-// Notify first reads the webhooks of teams if that has not succeeded yet.
-func (h *Registry) Notify(r *http.Request, e api.Event) {
+// Notify sends a finding to the webhooks.
+func (h *Registry) Notify(r *http.Request, e api.Event) { h.syncedNotifier().Notify(r, e) }
+
+// notifyOfChange sends the webhook event for a change of a manifest or a tag.
+func (h *Registry) notifyOfChange(ctx context.Context, c images.Change) {
+	h.syncedNotifier().NotifyOfChange(requestOf(ctx), c)
+}
+
+func (h *Registry) notifyOfIntent(ctx context.Context, c images.Change) (end func()) {
+	return h.syncedNotifier().Intend(requestOf(ctx), webhook.EventOf(c))
+}
+
+// requestOf returns the request that has caused an operation, or nil.
+func requestOf(ctx context.Context) *http.Request {
+	if x := observe.FromContext(ctx); x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+// syncedNotifier first reads the webhooks of teams if that has not succeeded yet, because a machine
+// can start without its storage.
+func (h *Registry) syncedNotifier() *webhook.Notifier {
 	select {
 	case <-h.created:
 		h.TeamHooks.SyncOnce(hookReadTimeout)
 	default:
 	}
-	h.Notifier.Notify(r, e)
+	return h.Notifier
 }
 
 var errStartUnchecked = errors.New("the registry has not yet compared itself with its bucket; the events wait for at most a minute")

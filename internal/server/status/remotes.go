@@ -67,5 +67,5 @@ func (m *Monitor) stalledBucketProblems(ctx context.Context) ([]problem.Problem,
 }
 
 func (m *Monitor) webhookProblems(context.Context) ([]problem.Problem, error) {
-	return m.registry.Notifier.Problems(m.Grace.Webhook), nil
+	return m.registry.WebhookProblems(m.Grace.Webhook), nil
 }

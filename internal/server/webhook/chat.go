@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/dustin/go-humanize/english"
@@ -12,13 +13,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
+// chatInterval is the least time between two messages. Slack may not show faster ones.
+const chatInterval = time.Second
+
 // encodeChat encodes an event for the incoming webhooks of Slack and Mattermost. They share only
 // code spans and bare links, so the text has no other markup.
 func encodeChat(e *event) ([]byte, error) {
 	return json.Marshal(map[string]string{"text": chatSentence(e) + ": " + chatLink(e)})
 }
 
-var chatVerbs = map[string]string{api.ActionPush: "pushed", api.ActionPull: "pulled", api.ActionMount: "mounted", api.ActionDelete: "deleted"}
+var chatVerbs = map[string]string{api.ActionPush: "pushed", api.ActionDelete: "deleted"}
 
 func chatSentence(e *event) string {
 	user := "An anonymous client"
@@ -28,11 +32,7 @@ func chatSentence(e *event) string {
 	target := &e.Target
 	object := codeSpan(target.Repository + ":" + target.Tag)
 	if target.Tag == "" {
-		kind := "manifest"
-		if e.blob {
-			kind = "blob"
-		}
-		object = fmt.Sprintf("the %s %s in %s", kind, codeSpan(fmt.Sprintf("%.19s", target.Digest)), codeSpan(target.Repository))
+		object = fmt.Sprintf("the manifest %s in %s", codeSpan(fmt.Sprintf("%.19s", target.Digest)), codeSpan(target.Repository))
 	}
 	switch e.Action {
 	case ActionTest:
@@ -62,14 +62,14 @@ func codeSpan(text string) string {
 func chatLink(e *event) string {
 	target := &e.Target
 	page := "image/" + target.Repository + "@" + string(target.Digest)
-	switch {
-	case e.Action == ActionTest:
+	switch e.Action {
+	case ActionTest:
 		page = ""
-	case e.blob, e.Action == api.ActionDelete:
+	case api.ActionDelete:
 		page = "repository/" + target.Repository
 	}
 	var link strings.Builder
-	for _, c := range []byte(e.registry.Scheme + "://" + e.registry.Host + e.prefix + "/ui/" + page) {
+	for _, c := range []byte(e.via.Scheme + "://" + e.via.Host + e.via.Prefix + "/ui/" + page) {
 		isAlphanumeric := c <= unicode.MaxASCII && (unicode.IsLetter(rune(c)) || unicode.IsDigit(rune(c)))
 		if isAlphanumeric || strings.ContainsRune(".-:/[]", rune(c)) {
 			link.WriteByte(c)

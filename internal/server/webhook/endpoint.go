@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/httperr"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -48,9 +49,12 @@ type endpoint struct {
 	queue  *queue
 	client *http.Client
 	task   *task.Task
+	wants  func(api.Event) bool // the additional filter of a team's webhook; otherwise nil
 	// attempt sends an event once, and pause says how long to wait after failures in a row.
 	attempt func(context.Context, queuedEvent) (response, error)
 	pause   func(failures int) time.Duration
+
+	lastAttempt time.Time // its end; only the method run uses it
 
 	isFailing   atomic.Bool               // the last attempt to send an event has failed
 	nextAttempt atomic.Pointer[time.Time] // nil except during a pause
@@ -97,27 +101,28 @@ func newEndpoint(c config.Endpoint, q *queue, tasks *task.Runner) *endpoint {
 	return e
 }
 
-// selects reports whether an event passes the endpoint's filters.
-func (e *endpoint) selects(event *event) bool {
-	target := &event.Target
-	ignored := slices.Contains(e.Ignore.Actions, event.Action) || e.Ignore.Untagged && target.Tag == "" ||
-		slices.Contains(e.Ignore.MediaTypes, target.MediaType) || slices.Contains(e.IgnoredMediaTypes, target.MediaType)
-	hasRepository := len(e.Repositories) == 0 || policy.Patterns(e.Repositories).Match(target.Repository)
-	return !ignored && hasRepository && e.selectsTag(event)
+// selects reports whether an event with one of its tags, or with "", passes all of the endpoint's
+// filters.
+func (e *endpoint) selects(event api.Event, tag string) bool {
+	isIgnored := (e.Ignore.Untagged && tag == "") || slices.Contains(e.Ignore.MediaTypes, event.MediaType) || slices.Contains(e.IgnoredMediaTypes, event.MediaType)
+	return !isIgnored && e.takes(event) && e.selectsTag(event, tag)
+}
+
+// takes reports whether an event passes the filters that depend on neither its tag nor its
+// manifest.
+func (e *endpoint) takes(event api.Event) bool {
+	isIgnored := slices.Contains(e.Ignore.Actions, event.Action) || (e.format.isForPeople && isMinor(event))
+	hasRepository := len(e.Repositories) == 0 || policy.Patterns(e.Repositories).Match(event.Repository)
+	return !isIgnored && hasRepository && (e.wants == nil || e.wants(event))
 }
 
 // selectsTag reports whether an event passes the endpoint's tag patterns. Vulnerabilities always
 // do, because they concern an image whatever its tags are.
-func (e *endpoint) selectsTag(event *event) bool {
+func (e *endpoint) selectsTag(event api.Event, tag string) bool {
 	if len(e.Tags) == 0 || event.Action == api.ActionVulnerability {
 		return true
 	}
-	return event.Target.Tag != "" && e.selectsRelease(event.Target.Tag)
-}
-
-// selectsRelease reports whether a tag passes the endpoint's tag patterns, and is no attachment.
-func (e *endpoint) selectsRelease(tag string) bool {
-	return images.AttachedTo(tag) == "" && (len(e.Tags) == 0 || policy.Patterns(e.Tags).Match(tag))
+	return tag != "" && images.AttachedTo(tag) == "" && policy.Patterns(e.Tags).Match(tag)
 }
 
 // run sends events until the queue is stopped and empty.
@@ -146,6 +151,9 @@ func (e *endpoint) deliver(event queuedEvent) {
 	var unconfirmedSince time.Time
 	var unconfirmedAttempts int
 	for failures := 1; e.ctx.Err() == nil; failures++ {
+		if e.format.isForPeople && sleep.For(e.ctx, chatInterval-time.Since(e.lastAttempt)) != nil {
+			return
+		}
 		select {
 		case <-e.retryNow: // It is meant for an earlier attempt.
 		default:
@@ -154,6 +162,7 @@ func (e *endpoint) deliver(event queuedEvent) {
 			unconfirmedSince = time.Now()
 		}
 		answer, err := e.attempt(e.ctx, event)
+		e.lastAttempt = time.Now()
 		e.task.Report(e.ctx, err)
 		e.isFailing.Store(err != nil)
 		if err == nil {
@@ -228,12 +237,13 @@ func (s statusError) blamesReceiver() bool {
 
 // blamesEvent reports whether the status means that the receiver will never accept this event. That
 // is assumed for all 4xx statuses except 401, 403, and 404, which also occur while a receiver is
-// being deployed or its secret is being replaced. Many receivers answer a wrong signature with 400,
-// but Argo CD Image Updater does so for every event that announces no tag.
+// being deployed or its secret is being replaced. Many receivers answer a wrong signature or token
+// with 400, but Argo CD Image Updater does so for every event that announces no tag.
 //
 // The result is also true for the temporary statuses 408 and 429, so check blamesReceiver first.
 func (e *endpoint) blamesEvent(s statusError, event *queuedEvent) bool {
-	if s == http.StatusBadRequest && e.Secret != "" && event.announcesTag() {
+	hasCredentials := e.Secret != "" || len(e.Headers) > 0
+	if s == http.StatusBadRequest && hasCredentials && event.announcesTag() {
 		return false
 	}
 	return s/100 == 4 && s != http.StatusUnauthorized && s != http.StatusForbidden && s != http.StatusNotFound

@@ -220,14 +220,27 @@ func attemptsAt(c config.Endpoint, status int, e api.Event) (times []time.Durati
 	return times
 }
 
-func TestOnlyASignedPushOfATagSurvives400(t *testing.T) {
+func TestOnlyThePushOfATagWithCredentialsSurvives400(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		signed := config.Endpoint{URL: "http://receiver.test", Secret: config.NewWebhookSecret()}
-		times := attemptsAt(signed, http.StatusBadRequest, pushTo("shop", "v1"))
-		require.Equal(t, maxRetryTime, times[len(times)-1].Truncate(time.Minute))
-		require.Len(t, attemptsAt(signed, http.StatusBadRequest, pushTo("shop", "")), 1)
-		require.Len(t, attemptsAt(signed, http.StatusBadRequest, api.Event{Action: api.ActionDelete, Tags: []string{"v1"}}), 1)
-		require.Len(t, attemptsAt(config.Endpoint{URL: signed.URL}, http.StatusBadRequest, pushTo("shop", "v1")), 1)
+		const url = "http://receiver.test"
+		for _, c := range []config.Endpoint{{URL: url, Secret: config.NewWebhookSecret()}, {URL: url, Headers: http.Header{"Authorization": {"s3cr3t"}}}} {
+			times := attemptsAt(c, http.StatusBadRequest, pushTo("shop", "v1"))
+			require.Equal(t, maxRetryTime, times[len(times)-1].Truncate(time.Minute))
+			require.Len(t, attemptsAt(c, http.StatusBadRequest, pushTo("shop", "")), 1)
+			require.Len(t, attemptsAt(c, http.StatusBadRequest, api.Event{Action: api.ActionDelete, Tags: []string{"v1"}}), 1)
+		}
+		require.Len(t, attemptsAt(config.Endpoint{URL: url}, http.StatusBadRequest, pushTo("shop", "v1")), 1)
+	})
+}
+
+func TestAChatGetsOneMessageASecondAndNoMinorEvents(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		chat := config.Endpoint{URL: "http://receiver.test", Format: "chat"}
+		pushes := api.Event{Action: api.ActionPush, Tags: []string{"a", "b", "c"}}
+		require.Equal(t, []time.Duration{0, time.Second, 2 * time.Second}, attemptsAt(chat, http.StatusOK, pushes))
+		require.Equal(t, time.Second, attemptsAt(chat, http.StatusServiceUnavailable, pushes)[1])
+		require.Empty(t, attemptsAt(chat, http.StatusOK, api.Event{Action: api.ActionPull}))
+		require.Empty(t, attemptsAt(chat, http.StatusOK, api.Event{Action: api.ActionMount, Blob: true}))
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/url"
 	"time"
+	"uuid"
 
 	"github.com/distribution/distribution/v3/notifications"
 
@@ -15,29 +16,49 @@ import (
 type event struct {
 	notifications.Event
 	Findings []scan.Finding `json:"findings,omitempty"` // vulnerabilities from a scan; not part of Distribution's format
-	registry url.URL        // the registry's public URL, with only the scheme and the host
-	prefix   string         // the path before /v2 and /ui in the registry's public URLs
-	blob     bool           // the target is a blob, not a manifest or a tag
+	via      address
+	blob     bool // the target is a blob, not a manifest or a tag
 
 	findingCount int       // including those beyond maxFindings
 	stamp        time.Time // see summary.Stamp
 }
 
+// identify makes the event a new one, for a tag or for "".
+func (e *event) identify(tag string) {
+	e.ID = uuid.NewV4().String()
+	e.Timestamp = time.Now()
+	e.Target.Tag = tag
+}
+
+// address says how a client has reached the registry. Receivers build an image's name from it, so
+// it is stored for the announcements of a start.
+type address struct {
+	// The scheme and the host of the registry's public URLs, and their path before /v2 and /ui.
+	Scheme string `json:"scheme"`
+	Host   string `json:"host"`
+	Prefix string `json:"prefix,omitempty"`
+	// RequestHost is the request's Host header, if that differs from Host.
+	RequestHost string `json:"request_host,omitempty"`
+}
+
+func (a address) origin() *url.URL { return &url.URL{Scheme: a.Scheme, Host: a.Host} }
+
 // eventFormat encodes events as request bodies.
 type eventFormat struct {
 	name, mediaType string
 	encode          func(*event) ([]byte, error)
+	isForPeople     bool // the receiver gets no minor events, and one event for each chatInterval
 }
 
 // formatNamed returns the event format that the configuration key "format" of an endpoint selects.
 func formatNamed(name string) eventFormat {
 	switch name {
 	case "cloudevents":
-		return eventFormat{name, "application/cloudevents+json; charset=utf-8", encodeCloudEvent}
+		return eventFormat{name: name, mediaType: "application/cloudevents+json; charset=utf-8", encode: encodeCloudEvent}
 	case "chat":
-		return eventFormat{name, "application/json", encodeChat}
+		return eventFormat{name: name, mediaType: "application/json", encode: encodeChat, isForPeople: true}
 	}
-	return eventFormat{"distribution", notifications.EventsMediaType, encodeEnvelope}
+	return eventFormat{name: "distribution", mediaType: notifications.EventsMediaType, encode: encodeEnvelope}
 }
 
 // encodings encodes an event once for each format, however many webhooks get it.
@@ -57,7 +78,7 @@ func (e *encodings) in(format eventFormat) (queuedEvent, error) {
 		}
 		e.bodies[format.name] = body
 	}
-	s := summary{ID: e.ID, Action: e.Action, Repository: e.Target.Repository, Tag: e.Target.Tag, Stamp: e.stamp}
+	s := summary{ID: e.ID, Action: e.Action, Repository: e.Target.Repository, Tag: e.Target.Tag, Stamp: e.stamp, Via: e.via}
 	return queuedEvent{summary: s, body: e.bodies[format.name], since: time.Now()}, nil
 }
 
@@ -110,10 +131,10 @@ func encodeCloudEvent(e *event) ([]byte, error) {
 		subject += ":" + target.Tag
 	}
 	return json.Marshal(cloudEvent{
-		SpecVersion: "1.0", ID: e.ID, Source: e.registry.String(), Type: "elliptics-registry." + kind + "." + e.Action,
+		SpecVersion: "1.0", ID: e.ID, Source: e.via.origin().String(), Type: "elliptics-registry." + kind + "." + e.Action,
 		Subject: subject, Time: e.Timestamp.UTC(), DataContentType: "application/json",
 		Data: cloudEventData{
-			Registry: e.registry.Host, Repository: target.Repository, Tag: target.Tag, Digest: target.Digest.String(),
+			Registry: e.via.Host, Repository: target.Repository, Tag: target.Tag, Digest: target.Digest.String(),
 			MediaType: target.MediaType, Size: target.Size, URL: target.URL, FromRepository: target.FromRepository, User: e.Actor.Name,
 			Findings: e.Findings,
 		},

@@ -38,7 +38,7 @@ const (
 
 var errTooSlow = errors.New("the disk cannot keep up")
 
-// Disk is a data directory. See datadir.Dir.
+// Disk is the directory of the journal. See datadir.Dir.
 type Disk interface {
 	Salvage(datadir.File) (io.ReadCloser, error)
 	Append(datadir.File, []byte) error
@@ -84,20 +84,26 @@ func newJournal(disk Disk, snapshot iter.Seq[record], log *slog.Logger) *journal
 }
 
 // read calls apply with each intact record, and reports whether there is a file.
-func (j *journal) read(apply func(r record, size int)) (exists bool) {
+func (j *journal) read(apply func(r record, size int)) (exists, isDamaged bool) {
 	file, err := j.disk.Salvage(datadir.WebhookQueue)
 	if errors.Is(err, fs.ErrNotExist) {
-		return false
+		return false, false
 	}
 	if err != nil {
 		j.log.Error("the stored webhook events are lost, because their file is unreadable", "error", err)
-		return true
+		return true, true
 	}
 	defer file.Close()
-	if damaged := readRecords(file, apply); damaged > 0 {
+	isEmpty := true // The journal never empties its file, but removes it.
+	damaged := readRecords(file, func(r record, size int) {
+		isEmpty = false
+		apply(r, size)
+	})
+	isDamaged = damaged > 0 || isEmpty
+	if isDamaged {
 		j.log.Warn("an unknown number of webhook events is lost, because their file is damaged; check recent deployments", "file", datadir.WebhookQueue.Name(), "damaged_lines", damaged)
 	}
-	return true
+	return true, isDamaged
 }
 
 // start first replaces the file of the previous run, if there is one.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -48,6 +49,7 @@ func TestNothingIsWrittenWithoutADurableEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := newFakeDisk()
 		n := startStalled(disk, io.Discard)
+		require.Nil(t, n.Intend(nil, pushTo("other", "v1")))
 		n.Notify(nil, pushTo("other", "v1"))
 		n.addIdle(config.Endpoint{Name: "all"})
 		n.Notify(nil, api.Event{Action: api.ActionPull})
@@ -83,7 +85,8 @@ func TestARequestWaitsOnlyBrieflyForTheDisk(t *testing.T) {
 		request := func(tags ...string) time.Duration {
 			r, began := httptest.NewRequestWithContext(t.Context(), http.MethodPut, "/", nil), time.Now()
 			for _, tag := range tags {
-				n.Notify(r, pushTo("shop", tag))
+				end := n.Intend(r, pushTo("shop", tag))
+				n.NotifyOfChange(r, images.Change{Repository: "teams/shop/app", Tags: []string{tag}, EndIntent: end})
 			}
 			return time.Since(began)
 		}
@@ -163,7 +166,7 @@ type failingTags struct{ err error }
 
 func (failingTags) IsPassive(context.Context) (bool, error) { return false, nil }
 
-func (f failingTags) TagsSetAfter(context.Context, string, time.Time) (map[string]time.Time, error) {
+func (f failingTags) TagsSetAfter(context.Context, string, time.Time, ...string) ([]*images.SetTag, error) {
 	return nil, f.err
 }
 
@@ -189,6 +192,7 @@ func TestRestoredEventsWaitForTheStorageButNotForARepair(t *testing.T) {
 		require.Error(t, err)
 		time.Sleep(time.Minute)
 		require.Equal(t, HookState{Waiting: 1, Lost: 1}, n.StateOf("shop"))
+		n.opt.IsShared = true
 		_, err = n.Resume(t.Context(), failingTags{kv.ErrCorrupt})
 		require.NoError(t, err)
 		require.Equal(t, HookState{Lost: 2}, n.StateOf("shop"))

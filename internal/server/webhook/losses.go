@@ -17,9 +17,11 @@ const (
 	hookStopped    reason = "the webhook was stopped"
 	endpointGone   reason = "the endpoint was removed or disabled, or its format has changed"
 	stoppedTooLong reason = "the registry was stopped for more than an hour"
-	superseded     reason = "a later tag was set during a restart"
+	superseded     reason = "a later release is announced instead after a restart"
+	outdated       reason = "a restart has found the tag moved or deleted, or replaced by a release that is no longer served"
 	passive        reason = "the registry has started as a drill, or as a read-only or outdated copy"
 	tagsDamaged    reason = "the repository's tags were damaged after a restart"
+	fileDamaged    reason = "the file was damaged"
 	notStored      reason = "the registry has stopped, and could not store them"
 )
 

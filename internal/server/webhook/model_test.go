@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -33,7 +32,8 @@ import (
 )
 
 // The model has a webhook of the configuration that takes all events, and one of a team that takes
-// the tags v*. It keeps its own account of what must happen to each event.
+// the tags v*. It keeps its own account of what must happen to each event. Other machines use its
+// storage too. TestModelOfCrashes covers a single server, and the announcements of a start.
 const fileHook, teamHook = "file", "deploy"
 
 // promise is an acknowledged event for one webhook.
@@ -78,19 +78,25 @@ type model struct {
 
 func (m *model) IsPassive(context.Context) (bool, error) { return m.isPassive, nil }
 
-func (m *model) TagsSetAfter(_ context.Context, repository string, after time.Time) (map[string]time.Time, error) {
-	set := maps.Clone(m.tags[repository])
-	maps.DeleteFunc(set, func(_ string, at time.Time) bool { return !at.After(after) })
+func (m *model) TagsSetAfter(_ context.Context, repository string, after time.Time, also ...string) (set []*images.SetTag, _ error) {
+	for name, at := range m.tags[repository] {
+		if at.After(after) || slices.Contains(also, name) {
+			set = append(set, &images.SetTag{Name: name, Moved: at, Changed: at, Pushed: at, IsServed: true})
+		}
+	}
 	return set, nil
 }
 
-// promiseOf requires m.mu.
+// promiseOf returns nil for the announcement of a start. It requires m.mu.
 func (m *model) promiseOf(hook string, body []byte) *promise {
 	var envelope struct{ Events []event }
 	if err := json.Unmarshal(body, &envelope); err != nil {
 		panic(err)
 	}
 	e := envelope.Events[0]
+	if e.Actor.Name == "" {
+		return nil
+	}
 	i := slices.IndexFunc(m.promises, func(p *promise) bool { return p.hook == hook && p.at.Format(time.RFC3339Nano) == e.Actor.Name })
 	p := m.promises[i]
 	if p.id != "" && p.id != e.ID {
@@ -122,6 +128,9 @@ func (m *model) receive(hook string, run int, body []byte) (status int) {
 		return -1
 	}
 	p := m.promiseOf(hook, body)
+	if p == nil {
+		return m.status[hook]
+	}
 	if len(p.mustLose) > 0 {
 		m.t.Errorf("an old event was sent although %s: %+v", p.mustLose[0], p)
 	}
@@ -163,7 +172,13 @@ func (l modelLog) Write(text []byte) (int, error) {
 	if line.Event == "" || line.Stored || l.process != l.run {
 		return len(text), nil
 	}
+	if line.Webhook == teamHook {
+		l.teamLost--
+	}
 	p := l.promiseOf(line.Endpoint+line.Webhook, []byte(line.Event))
+	if p == nil {
+		return len(text), nil
+	}
 	if line.Msg == "dropped an event" && !l.justifies(p, line.Reason) {
 		l.t.Errorf("an event is lost without cause, because %s: %+v", line.Reason, p)
 	}
@@ -171,9 +186,6 @@ func (l modelLog) Write(text []byte) (int, error) {
 		l.t.Errorf("an event is not stored: %+v", p)
 	}
 	p.isLost = true
-	if p.hook == teamHook {
-		l.teamLost--
-	}
 	l.outcomes[string(line.Reason)]++
 	return len(text), nil
 }
@@ -216,7 +228,7 @@ func (m *model) start() {
 	c := new(config.Config)
 	c.Notifications.Endpoints = m.endpoints()
 	m.n = New(c, Options{
-		Tasks: task.NewRunner(nil), Log: slog.New(slog.NewJSONHandler(modelLog{m, run}, nil)), Disk: m.disk, transport: m.receiver(fileHook, run),
+		Tasks: task.NewRunner(nil), Log: slog.New(slog.NewJSONHandler(modelLog{m, run}, nil)), Disk: m.disk, IsShared: true, transport: m.receiver(fileHook, run),
 		OnTeamLoss: func(l TeamLoss) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
@@ -323,9 +335,15 @@ func (m *model) judge(stop time.Duration, wasKilled, hadFault, wasFull bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	inFile := make(map[*promise]bool)
+	announced := make(map[string]time.Time) // by an earlier start
 	readRecords(bytes.NewReader(m.disk.queueFile().content), func(r record, _ int) {
-		if r.Added > 0 {
-			inFile[m.promiseOf(r.Webhook.Name, r.body)] = true
+		if r.Added == 0 {
+			return
+		}
+		if p := m.promiseOf(r.Webhook.Name, r.body); p != nil {
+			inFile[p] = true
+		} else {
+			announced[r.Webhook.Name+r.Event.Repository+r.Event.Tag] = r.Event.Stamp
 		}
 	})
 	if wasKilled || hadFault {
@@ -338,7 +356,7 @@ func (m *model) judge(stop time.Duration, wasKilled, hadFault, wasFull bool) {
 	for _, p := range m.promises {
 		p.mustLose = nil
 		for why, applies := range map[reason]bool{
-			stoppedTooLong: stop > maxStop, passive: m.isPassive, hookStopped: m.isOff[p.hook], superseded: m.isSuperseded(p, inFile),
+			stoppedTooLong: stop > maxStop, passive: m.isPassive, hookStopped: m.isOff[p.hook], superseded: m.isSuperseded(p, inFile, announced),
 		} {
 			if applies {
 				p.mustLose = append(p.mustLose, why)
@@ -349,7 +367,7 @@ func (m *model) judge(stop time.Duration, wasKilled, hadFault, wasFull bool) {
 }
 
 // isSuperseded reports whether a receiver that gets the event would end on an older release.
-func (m *model) isSuperseded(p *promise, inFile map[*promise]bool) bool {
+func (m *model) isSuperseded(p *promise, inFile map[*promise]bool, announced map[string]time.Time) bool {
 	if p.action != api.ActionPush || images.AttachedTo(p.tag) != "" {
 		return false
 	}
@@ -357,6 +375,7 @@ func (m *model) isSuperseded(p *promise, inFile map[*promise]bool) bool {
 		follows := slices.ContainsFunc(m.promises, func(other *promise) bool {
 			return other.hook == p.hook && other.at.Equal(at) && inFile[other] && (!other.isSettled() || other.mayRepeat)
 		})
+		follows = follows || !at.After(announced[p.hook+p.repository+tag])
 		if at.After(p.at) && images.AttachedTo(tag) == "" && selectsInModel(p.hook, tag) && !follows {
 			return true
 		}
@@ -432,15 +451,20 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 	const sent, causeless = "an old event was sent although ", "is lost without cause"
 	bugs := []struct{ name, file, old, new, symptom string }{
 		{"a long stop is ignored", "resume.go", "time.Since(stopped).Abs() > maxStop", "OLD && !BUG", sent + string(stoppedTooLong)},
-		{"a later tag is ignored", "resume.go", "newest[event.Repository].After(event.Stamp)", "(OLD && !BUG)", sent + string(superseded)},
-		{"the same tag is ignored", "resume.go", "event.announcesTag() && !set[event.Tag].After(event.Stamp)", "OLD || BUG", sent + string(superseded)},
-		{"a passive copy sends", "resume.go", "case isPassive:", "case isPassive && !BUG:", sent + string(passive)},
+		{"a later tag is ignored", "reconcile.go", "isShared && slices.ContainsFunc(withoutEvent, at.precedes)", "OLD && !BUG", sent + string(superseded)},
+		{"a passive copy sends", "resume.go", "q.lose(passive, isRestored)", "if !BUG { OLD }", sent + string(passive)},
 		{"a stopped webhook keeps its events", "teams.go", "case isStored(q.ID):", "case BUG:\nOLD", "outlives its webhook"},
 		{"a disabled endpoint keeps its events", "reload.go", "!isUsed[q]", "OLD && !BUG", "outlives its webhook"},
-		{"an unknown webhook counts as removed", "resume.go", "isDone = false", "OLD; if BUG { q.lose(hookRemoved, isRestored) }", causeless},
-		{"attachments and other tags count", "resume.go", "e.selectsRelease(tag)", "(OLD || BUG)", causeless},
+		{"an unknown webhook counts as removed", "resume.go", "isDone = isDone && !q.isHeldBack()", "OLD; if BUG { q.lose(hookRemoved, isRestored) }", causeless},
+		{"other tags count", "backlog.go", "b.to.selects(eventOfTag(b.repository, t), t.Name)", "(OLD || BUG)", causeless},
 		{"there is no heartbeat", "journal.go", "beat = time.After(heartbeat)", "if !BUG { OLD }", causeless},
 		{"the response precedes the write", "notifier.go", "n.awaitJournal(r)", "if !BUG { OLD }", "an event "},
+		{"the tag precedes the intent", "intent.go", "q.openIntent(number, i)", "if !BUG { OLD }", "is never announced"},
+		{"a rewrite forgets the intents", "intent.go", "maps.Copy(all, q.restoredIntents)", "if !BUG { OLD }", "is never announced"},
+		{"a single server drops events", "reconcile.go", "case !isStale && !isSuperseded:", "case BUG && hasSuccessor: lost[e.number] = superseded\nOLD", "although its tag is unchanged"},
+		{"the newest release is not announced", "reconcile.go", "newest.Pushed.After(end.pushed)", "OLD && !BUG", "ends on an older release"},
+		{"an import is a release", "reconcile.go", "!t.IsImported", "(OLD || BUG)", "must not be announced"},
+		{"a first copy is announced", "backlog.go", "!t.IsUnreported", "(OLD || BUG)", "must not be announced"},
 	}
 	sources := plantedtest.Sources{}
 	for _, bug := range bugs {
@@ -453,7 +477,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 	program := sources.Build(t)
 	for _, bug := range bugs {
 		t.Run(bug.name, func(t *testing.T) {
-			require.Contains(t, program.Run(t, bug.name, "-test.run=TestModel$"), bug.symptom)
+			require.Contains(t, program.Run(t, bug.name, "-test.run=TestModel$|TestModelOfCrashes"), bug.symptom)
 		})
 	}
 }

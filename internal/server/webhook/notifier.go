@@ -19,6 +19,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
@@ -29,11 +30,14 @@ type Options struct {
 	Log    *slog.Logger
 	// Disk stores the queues. With it, the caller must call Resume.
 	Disk Disk
+	// IsShared means that other machines change the storage too, and announce their own tags.
+	IsShared bool
 	// Now reads the clock from which the storage takes the times of tags. Default: time.Now.
 	Now        func() time.Time
 	OnTeamLoss func(TeamLoss)
 
-	transport http.RoundTripper // of the configuration's endpoints; nil except in tests
+	transport  http.RoundTripper // of the configuration's endpoints; nil except in tests
+	queueLimit int               // replaces maxQueued in tests
 }
 
 // Notifier sends events to the endpoints that the "notifications" section of the configuration
@@ -58,6 +62,7 @@ func New(c *config.Config, opt Options) *Notifier {
 		opt.Now = time.Now
 	}
 	n := &Notifier{opt: opt, queues: make(map[string]*queue), prefix: c.HTTP.Prefix, scheme: "http"}
+	n.shared.limit = cmp.Or(opt.queueLimit, maxQueued)
 	n.shared.losses = &losses{log: opt.Log, onTeamLoss: opt.OnTeamLoss}
 	if c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != "" {
 		n.scheme = "https"
@@ -81,7 +86,7 @@ func New(c *config.Config, opt Options) *Notifier {
 // queueOf returns the queue of a webhook, which it creates if necessary. It requires n.mu.
 func (n *Notifier) queueOf(o owner) *queue {
 	if n.queues[o.key()] == nil {
-		n.queues[o.key()] = &queue{owner: o, shared: &n.shared, wake: make(chan struct{}, 1)}
+		n.queues[o.key()] = newQueue(o, &n.shared)
 	}
 	return n.queues[o.key()]
 }
@@ -100,6 +105,26 @@ func (n *Notifier) Notify(r *http.Request, e api.Event) {
 	if n.enqueue(r, e, isDurable) && isDurable {
 		n.awaitJournal(r)
 	}
+}
+
+// NotifyOfChange is like Notify for a change of a manifest or its tags. The end of the change's
+// intent shares a write with its events.
+func (n *Notifier) NotifyOfChange(r *http.Request, c images.Change) {
+	if c.EndIntent == nil {
+		n.Notify(r, EventOf(c))
+		return
+	}
+	n.enqueue(r, EventOf(c), true)
+	c.EndIntent() // It waits for the journal.
+}
+
+// EventOf returns the event of a change.
+func EventOf(c images.Change) api.Event {
+	e := api.Event{Action: api.ActionPush, Repository: c.Repository, Digest: c.Digest, Tags: c.Tags, MediaType: c.MediaType, Size: c.Size, User: c.By}
+	if c.Deleted {
+		e.Action = api.ActionDelete
+	}
+	return e
 }
 
 // isMinor reports whether an event is about a pull or a blob. These are frequent, and are neither
@@ -125,14 +150,14 @@ func (n *Notifier) awaitJournal(r *http.Request) {
 func (n *Notifier) enqueue(r *http.Request, e api.Event, isDurable bool) (isSelected bool) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
-	teams := n.teams.wanting(e)
+	teams := slices.DeleteFunc(n.teams.owning(e.Repository), func(to *endpoint) bool { return !to.takes(e) })
 	if len(n.endpoints)+len(teams) == 0 {
 		return false
 	}
 	offer := func(out event, endpoints []*endpoint) {
 		encoded := encodings{event: out}
 		for _, to := range endpoints {
-			if !to.selects(&out) {
+			if !to.selects(e, out.Target.Tag) {
 				continue
 			}
 			queued, err := encoded.in(to.format)
@@ -145,15 +170,13 @@ func (n *Notifier) enqueue(r *http.Request, e api.Event, isDurable bool) (isSele
 			isSelected = true
 		}
 	}
-	out := n.describe(r, e)
+	out := n.describe(r, n.addressOf(r), e)
 	tags := e.Tags
 	if len(tags) == 0 {
 		tags = []string{""}
 	}
 	for _, tag := range tags {
-		out.ID = uuid.NewV4().String()
-		out.Timestamp = time.Now()
-		out.Target.Tag = tag
+		out.identify(tag)
 		offer(out, n.endpoints)
 		offer(out.withoutClient(), teams)
 		n.trimTeams()
@@ -163,24 +186,34 @@ func (n *Notifier) enqueue(r *http.Request, e api.Event, isDurable bool) (isSele
 
 // withoutClient returns the event with only the part of the request that names the registry.
 func (e event) withoutClient() event {
-	e.Request = notifications.RequestRecord{Host: e.registry.Host}
+	e.Request = notifications.RequestRecord{Host: e.via.Host}
 	return e
 }
 
-// describe returns an event without its ID, its time, and its tag.
-func (n *Notifier) describe(r *http.Request, e api.Event) event {
-	out := event{blob: e.Blob, Findings: e.Findings[:min(len(e.Findings), maxFindings)], findingCount: len(e.Findings), stamp: n.opt.Now().UTC()}
+// addressOf returns the address of a request's client, or the registry's own if r is nil.
+func (n *Notifier) addressOf(r *http.Request) address {
+	asked := r
+	if r == nil {
+		asked = &http.Request{Host: n.source.Addr, Header: http.Header{"X-Forwarded-Proto": {n.scheme}}}
+	}
+	origin := api.PublicOrigin(asked, n.opt.Public)
+	a := address{Scheme: origin.Scheme, Host: origin.Host, Prefix: api.PublicPath(asked, n.opt.Public, n.prefix)}
+	if r != nil && r.Host != a.Host {
+		a.RequestHost = r.Host
+	}
+	return a
+}
+
+// describe returns an event without its ID, its time, and its tag. r may be nil.
+func (n *Notifier) describe(r *http.Request, via address, e api.Event) event {
+	out := event{via: via, blob: e.Blob, Findings: e.Findings[:min(len(e.Findings), maxFindings)], findingCount: len(e.Findings), stamp: n.opt.Now().UTC()}
 	out.Action = e.Action
 	out.Source = n.source
 	out.Actor.Name = e.User
 	if r != nil {
 		out.Request = notifications.NewRequestRecord(uuid.NewV4().String(), r)
-	} else {
-		r = &http.Request{Host: n.source.Addr, Header: http.Header{"X-Forwarded-Proto": {n.scheme}}}
 	}
-	out.registry = api.PublicOrigin(r, n.opt.Public)
-	out.prefix = api.PublicPath(r, n.opt.Public, n.prefix)
-	out.Request.Host = cmp.Or(out.Request.Host, out.registry.Host)
+	out.Request.Host = cmp.Or(via.RequestHost, via.Host)
 	target := &out.Target
 	target.Repository, target.FromRepository = e.Repository, e.From
 	target.MediaType = e.MediaType
@@ -192,11 +225,18 @@ func (n *Notifier) describe(r *http.Request, e api.Event) event {
 		if e.Blob {
 			kind = "blobs"
 		}
-		location := out.registry
-		location.Path = path.Join("/", out.prefix, "v2", e.Repository, kind, e.Digest.String())
+		location := via.origin()
+		location.Path = path.Join("/", via.Prefix, "v2", e.Repository, kind, e.Digest.String())
 		target.URL = location.String()
 	}
 	return out
+}
+
+// HasWebhooks reports whether any endpoint or team's webhook is running.
+func (n *Notifier) HasWebhooks() bool {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	return len(n.endpoints)+len(n.teams.byID) > 0
 }
 
 // Lost returns the number of events that the endpoints of the configuration have lost.

@@ -2,11 +2,13 @@ package webhook
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
@@ -32,9 +34,12 @@ type summary struct {
 	Tag        string `json:"tag,omitempty"`
 	// Stamp is a time of the storage's clock, just after the change.
 	Stamp time.Time `json:"stamp"`
+	Via   address   `json:"via,omitzero"`
 }
 
 func (s *summary) announcesTag() bool { return s.Action == api.ActionPush && s.Tag != "" }
+
+func (s *summary) mayDeploy() bool { return s.announcesTag() && images.AttachedTo(s.Tag) == "" }
 
 type queuedEvent struct {
 	summary
@@ -49,8 +54,10 @@ type queuedEvent struct {
 
 // queues holds what all queues of a Notifier share.
 type queues struct {
-	journal   *journal // nil without a data directory
+	journal   *journal // nil without a disk
+	limit     int      // maxQueued, except in tests
 	losses    *losses
+	recent    recentLosses
 	numbers   atomic.Uint64
 	teamBytes atomic.Int64
 }
@@ -65,6 +72,12 @@ type queue struct {
 	waiting []queuedEvent // oldest first
 	bytes   int
 	lost    int // counted only for a team
+
+	intents, restoredIntents map[uint64]intent // the open ones, by their numbers
+}
+
+func newQueue(o owner, shared *queues) *queue {
+	return &queue{owner: o, shared: shared, wake: make(chan struct{}, 1), intents: make(map[uint64]intent), restoredIntents: make(map[uint64]intent)}
 }
 
 func signal(c chan<- struct{}) {
@@ -79,23 +92,18 @@ func signal(c chan<- struct{}) {
 func (q *queue) add(e queuedEvent, isDurable bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	isFull := func() bool { return q.bytes+len(e.body) > maxQueued }
-	for i := 1; !e.isMinor && isFull() && i < len(q.waiting); { // The oldest event may be on its way.
+	for i := 1; !e.isMinor && !q.hasRoomFor(&e) && i < len(q.waiting); { // The oldest event may be on its way.
 		if q.waiting[i].isMinor {
 			q.countLost(queueFull, q.cut(i))
 		} else {
 			i++
 		}
 	}
-	if isFull() {
+	if !q.hasRoomFor(&e) {
 		q.countLost(queueFull, e)
 		return
 	}
-	e.number = q.shared.numbers.Add(1)
-	if isDurable {
-		e.recordSize = q.shared.journal.add(q.recordOf(&e))
-	}
-	q.push(e)
+	q.pushNew(e, isDurable)
 	signal(q.wake)
 }
 
@@ -103,7 +111,7 @@ func (q *queue) add(e queuedEvent, isDurable bool) {
 func (q *queue) next() *queuedEvent {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.waiting) == 0 || q.waiting[0].isRestored {
+	if len(q.waiting) == 0 || q.hasRestored() {
 		return nil
 	}
 	return new(q.waiting[0])
@@ -131,38 +139,60 @@ func (q *queue) loseAt(i int, why reason) {
 func (q *queue) lose(why reason, matches func(*queuedEvent) bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	var lost []queuedEvent
-	q.waiting = slices.DeleteFunc(q.waiting, func(e queuedEvent) bool {
-		if !matches(&e) {
-			return false
-		}
-		lost = append(lost, e)
-		return true
-	})
-	q.countLost(why, lost...)
-	for _, e := range lost {
-		q.account(&e, -1)
-		q.recordRemoval(e, len(q.waiting) == 0 || q.waiting[0].number > e.number)
-	}
+	q.drop(why, matches)
 }
 
-func anyEvent(*queuedEvent) bool     { return true }
-func isRestored(e *queuedEvent) bool { return e.isRestored }
-
-// release lets the restored events be sent.
-func (q *queue) release() {
+// loseAll empties the queue of a webhook that no longer runs.
+func (q *queue) loseAll(why reason) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.drop(why, func(*queuedEvent) bool { return true })
+	q.closeRestoredIntents()
+}
+
+func isRestored(e *queuedEvent) bool { return e.isRestored }
+
+// release applies the decisions of a start, and lets the events be sent. It stores the new events
+// before it removes anything, so that a crash can only cause duplicates.
+func (q *queue) release(decisions []decision) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	signal(q.wake)
+	if !q.hasRestored() { // The registry is passive, or a reload has removed the webhook.
+		return
+	}
+	// The events of this run move behind the announcements.
+	later := q.extract(func(e *queuedEvent) bool { return !e.isRestored })
+	lost := make(map[uint64]reason)
+	for _, d := range decisions {
+		for i, e := range d.announced {
+			// The last event exceeds the limit if necessary, because the receiver must end on it.
+			if i == len(d.announced)-1 || q.hasRoomFor(&e) {
+				q.pushNew(e, true)
+			} else {
+				q.countLost(queueFull, e)
+			}
+		}
+		q.countLost(d.whyWithheld, d.withheld...)
+		maps.Copy(lost, d.lost)
+	}
+	for _, e := range later {
+		q.pushNew(e, e.recordSize > 0)
+		q.recordRemoval(e, false)
+	}
+	for _, why := range []reason{superseded, outdated, tagsDamaged} {
+		q.drop(why, func(e *queuedEvent) bool { return lost[e.number] == why })
+	}
+	q.closeRestoredIntents()
 	for i := range q.waiting {
 		q.waiting[i].isRestored = false
 	}
-	signal(q.wake)
 }
 
 func (q *queue) isHeldBack() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return len(q.waiting) > 0 && q.waiting[0].isRestored
+	return q.hasRestored()
 }
 
 func (q *queue) backlog() (waiting, lost int) {
@@ -195,6 +225,21 @@ func (q *queue) lag() time.Duration {
 
 // The remaining methods require q.mu.
 
+func (q *queue) hasRestored() bool {
+	return len(q.restoredIntents) > 0 || (len(q.waiting) > 0 && q.waiting[0].isRestored)
+}
+
+func (q *queue) hasRoomFor(e *queuedEvent) bool { return q.bytes+len(e.body) <= q.shared.limit }
+
+// pushNew numbers an event, and appends it.
+func (q *queue) pushNew(e queuedEvent, isDurable bool) {
+	e.number = q.shared.numbers.Add(1)
+	if isDurable {
+		e.recordSize = q.shared.journal.add(q.recordOf(&e))
+	}
+	q.push(e)
+}
+
 func (q *queue) push(e queuedEvent) {
 	q.waiting = append(q.waiting, e)
 	q.account(&e, 1)
@@ -208,6 +253,27 @@ func (q *queue) cut(i int) queuedEvent {
 	q.waiting = q.waiting[1:]
 	q.account(&e, -1)
 	return e
+}
+
+// extract removes the matching events from memory, and returns them.
+func (q *queue) extract(matches func(*queuedEvent) bool) (removed []queuedEvent) {
+	q.waiting = slices.DeleteFunc(q.waiting, func(e queuedEvent) bool {
+		if !matches(&e) {
+			return false
+		}
+		removed = append(removed, e)
+		q.account(&e, -1)
+		return true
+	})
+	return removed
+}
+
+func (q *queue) drop(why reason, matches func(*queuedEvent) bool) {
+	lost := q.extract(matches)
+	q.countLost(why, lost...)
+	for _, e := range lost {
+		q.recordRemoval(e, len(q.waiting) == 0 || q.waiting[0].number > e.number)
+	}
 }
 
 func (q *queue) account(e *queuedEvent, sign int) {
@@ -234,5 +300,7 @@ func (q *queue) countLost(why reason, events ...queuedEvent) {
 	if q.Team != "" {
 		q.lost += len(events)
 		q.shared.journal.add(record{Webhook: q.owner, Lost: q.lost})
+	} else if why != superseded && slices.ContainsFunc(events, func(e queuedEvent) bool { return !e.isMinor }) {
+		q.shared.noteLoss(recentLoss{Endpoint: q.Name, At: time.Now().UTC(), Reason: why})
 	}
 }

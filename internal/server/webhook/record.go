@@ -34,7 +34,12 @@ type record struct {
 	// AndOlder makes up for the damaged removals of the webhook's older events.
 	AndOlder bool `json:"and_older,omitempty"`
 
-	Lost int `json:"lost,omitempty"` // the total of a team's webhook
+	Opened uint64 `json:"opened,omitempty"` // the number of a new intent
+	Intent intent `json:"intent,omitzero"`
+	Closed uint64 `json:"closed,omitempty"` // the number of an intent that has ended
+
+	Lost int        `json:"lost,omitempty"` // the total of a team's webhook
+	Loss recentLoss `json:"loss,omitzero"`
 }
 
 func (q *queue) recordOf(e *queuedEvent) record {

@@ -39,7 +39,7 @@ func (n *Notifier) SetEndpoints(configured []config.Endpoint) {
 	for key, q := range n.queues {
 		if q.Team == "" && !isUsed[q] {
 			n.logUnsent(q, false)
-			q.lose(endpointGone, anyEvent)
+			q.loseAll(endpointGone)
 			delete(n.queues, key)
 		}
 	}

@@ -1,33 +1,45 @@
 package webhook
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// maxStop is the longest stop after which stored events are still sent.
-const maxStop = time.Hour
+const (
+	// maxStop is the longest stop after which stored events are still sent.
+	maxStop = time.Hour
+	// maxConcurrentReads is how many repositories a start reads at once. A queue can name thousands.
+	maxConcurrentReads = 16
+)
 
-// Storage knows whether restored events are outdated.
+// Storage knows which restored events are outdated, and which tags lack an event.
 type Storage interface {
 	// IsPassive reports whether the registry is a drill, read-only, outdated, or superseded.
 	IsPassive(context.Context) (bool, error)
 	// TagsSetAfter is images.Store.TagsSetAfter.
-	TagsSetAfter(ctx context.Context, repository string, after time.Time) (map[string]time.Time, error)
+	TagsSetAfter(ctx context.Context, repository string, after time.Time, also ...string) ([]*images.SetTag, error)
 }
 
 // restore fills the queues from the journal, and reports whether that has a file.
 func (n *Notifier) restore() (hasFile bool) {
 	var stopped time.Time
 	var highest uint64
-	hasFile = n.shared.journal.read(func(r record, size int) {
+	now := n.opt.Now()
+	hasFile, isDamaged := n.shared.journal.read(func(r record, size int) {
 		stopped = r.At
-		highest = max(highest, r.Added, r.Removed)
+		highest = max(highest, r.Added, r.Removed, r.Opened, r.Closed)
+		r.Intent.isExpired = now.Sub(r.Intent.Since).Abs() > maxStop
+		if !r.Loss.At.IsZero() {
+			n.shared.recent.set(r.Loss)
+		}
 		if r.Webhook != (owner{}) {
 			n.queueOf(r.Webhook).replay(r, size)
 		}
@@ -41,6 +53,9 @@ func (n *Notifier) restore() (hasFile bool) {
 	if n.shared.journal.live.Load() > 0 {
 		n.shared.journal.stopped.Store(&stopped)
 	}
+	if isDamaged {
+		n.shared.noteLoss(recentLoss{At: time.Now().UTC(), Reason: fileDamaged})
+	}
 	return hasFile
 }
 
@@ -48,6 +63,10 @@ func (q *queue) replay(r record, size int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.lost = max(q.lost, r.Lost)
+	if r.Opened != 0 {
+		q.restoredIntents[r.Opened] = r.Intent
+	}
+	delete(q.restoredIntents, r.Closed)
 	isNewest := len(q.waiting) == 0 || q.waiting[len(q.waiting)-1].number < r.Added
 	if r.Added != 0 && isNewest {
 		q.push(queuedEvent{summary: r.Event, body: r.body, since: time.Now(), number: r.Added, recordSize: size, isRestored: true})
@@ -63,7 +82,17 @@ func (q *queue) replay(r record, size int) {
 
 // snapshot yields the records from which replay would rebuild the queues.
 func (n *Notifier) snapshot(yield func(record) bool) {
+	for _, l := range n.shared.recent.list() {
+		if !yield(record{Loss: l}) {
+			return
+		}
+	}
 	for _, q := range n.allQueues() {
+		for number, i := range q.allIntents() {
+			if !yield(record{Webhook: q.owner, Opened: number, Intent: i}) {
+				return
+			}
+		}
 		if _, lost := q.backlog(); lost > 0 && !yield(record{Webhook: q.owner, Lost: lost}) {
 			return
 		}
@@ -81,8 +110,9 @@ func (n *Notifier) allQueues() []*queue {
 	return slices.Collect(maps.Values(n.queues))
 }
 
-// Resume drops the restored events that could deploy an old release, and lets the others be sent.
-// It must be repeated until it is done, because a team's events wait until its webhook is known.
+// Resume drops the restored events that could deploy an old release, announces the tags that lack
+// an event, and lets the queues be sent. It must be repeated until it is done, because a team's
+// events wait until its webhook is known.
 func (n *Notifier) Resume(ctx context.Context, storage Storage) (isDone bool, _ error) {
 	n.shared.journal.endStop()
 	held := slices.DeleteFunc(n.allQueues(), func(q *queue) bool { return !q.isHeldBack() })
@@ -96,17 +126,19 @@ func (n *Notifier) Resume(ctx context.Context, storage Storage) (isDone bool, _ 
 	}
 	isDone = true
 	for _, q := range held {
-		switch e := n.endpointOf(q); {
-		case isPassive:
+		if isPassive {
 			q.lose(passive, isRestored)
-		case e == nil:
-			isDone = false
-		default:
-			if err := e.dropSuperseded(ctx, storage); err != nil {
-				return false, err
-			}
-			q.release()
 		}
+		e := n.endpointOf(q)
+		if e == nil {
+			isDone = isDone && !q.isHeldBack()
+			continue
+		}
+		decisions, err := n.decideAll(ctx, storage, backlogsOf(e), isPassive)
+		if err != nil {
+			return false, err
+		}
+		q.release(decisions)
 	}
 	return isDone, nil
 }
@@ -124,43 +156,68 @@ func (n *Notifier) endpointOf(q *queue) *endpoint {
 	return nil
 }
 
-// mayDeploy reports whether a restored event announces a release.
-func mayDeploy(e *queuedEvent) bool {
-	return e.isRestored && e.announcesTag() && images.AttachedTo(e.Tag) == ""
+// decision is what a start does to a webhook's events about one repository.
+type decision struct {
+	lost      map[uint64]reason // restored events, by their numbers
+	announced []queuedEvent
+	// withheld holds the announcements that count as lost instead of being queued.
+	withheld    []queuedEvent
+	whyWithheld reason
 }
 
-// dropSuperseded drops each restored event after which a tag was set that this queue does not
-// announce. Another process has then announced a newer release.
-func (e *endpoint) dropSuperseded(ctx context.Context, storage Storage) error {
-	unannounced := make(map[string]map[string]time.Time) // by repository and tag
-	for _, event := range e.queue.events() {
-		if _, isRead := unannounced[event.Repository]; isRead || !mayDeploy(&event) {
+func (n *Notifier) decideAll(ctx context.Context, storage Storage, backlogs []*backlog, isPassive bool) ([]decision, error) {
+	decisions := make([]decision, len(backlogs))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentReads)
+	for i, b := range backlogs {
+		g.Go(func() (err error) {
+			decisions[i], err = n.decide(ctx, storage, b, isPassive)
+			return err
+		})
+	}
+	return decisions, g.Wait()
+}
+
+func (n *Notifier) decide(ctx context.Context, storage Storage, b *backlog, isPassive bool) (d decision, _ error) {
+	err := b.read(ctx, storage, n.opt.IsShared)
+	if kv.IsDamage(err) { // Waiting for a repair would hold back all other repositories.
+		return b.decideWithoutTags(n.opt.IsShared), nil
+	}
+	if err != nil {
+		return d, err
+	}
+	var current, old []intent
+	for _, i := range b.intents {
+		b.to.queue.logger(n.opt.Log).Info("a crash has interrupted a request that sets tags", "repository", i.Repository, "user", i.User, "since", i.Since)
+		if isPassive || i.isExpired {
+			old = append(old, i)
+		} else {
+			current = append(current, i)
+		}
+	}
+	lost, announced := b.tags.reconcile(b.events, current, n.opt.IsShared)
+	_, withheld := b.tags.reconcile(nil, old, n.opt.IsShared)
+	d = decision{lost: lost, announced: n.announcements(b, announced), withheld: n.announcements(b, withheld), whyWithheld: stoppedTooLong}
+	if isPassive {
+		d.whyWithheld = passive
+	}
+	return d, nil
+}
+
+// announcements returns new events for tags.
+func (n *Notifier) announcements(b *backlog, tags []*tag) (events []queuedEvent) {
+	for _, t := range tags {
+		out := n.describe(nil, cmp.Or(b.via, n.addressOf(nil)), eventOfTag(b.repository, t.SetTag))
+		if b.to.queue.Team != "" {
+			out = out.withoutClient()
+		}
+		out.identify(t.Name)
+		e, err := (&encodings{event: out}).in(b.to.format)
+		if err != nil {
+			b.to.queue.logger(n.opt.Log).Error("cannot encode an event", "error", err)
 			continue
 		}
-		set, err := storage.TagsSetAfter(ctx, event.Repository, event.Stamp)
-		if kv.IsDamage(err) { // Waiting for a repair would hold back all other repositories.
-			e.queue.lose(tagsDamaged, func(other *queuedEvent) bool { return mayDeploy(other) && other.Repository == event.Repository })
-		} else if err != nil {
-			return err
-		}
-		unannounced[event.Repository] = set
+		events = append(events, e)
 	}
-	for _, event := range e.queue.events() { // These include the events of pushes during the reads.
-		if set := unannounced[event.Repository]; event.announcesTag() && !set[event.Tag].After(event.Stamp) {
-			delete(set, event.Tag)
-		}
-	}
-	newest := make(map[string]time.Time)
-	for repository, set := range unannounced {
-		for tag, at := range set {
-			if at.After(newest[repository]) && e.selectsRelease(tag) {
-				newest[repository] = at
-			}
-		}
-	}
-	e.queue.lose(superseded, func(event *queuedEvent) bool {
-		hasMoved := unannounced[event.Repository][event.Tag].After(event.Stamp)
-		return mayDeploy(event) && (hasMoved || newest[event.Repository].After(event.Stamp))
-	})
-	return nil
+	return events
 }

@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"sync"
 	"time"
-	"uuid"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
@@ -110,9 +109,9 @@ func (n *Notifier) SetTeamHooks(running []TeamHook, isStored func(id string) boo
 		switch {
 		case q.Team == "", all.byID[q.ID] != nil:
 		case isStored(q.ID):
-			q.lose(hookStopped, anyEvent)
+			q.loseAll(hookStopped)
 		default:
-			q.lose(hookRemoved, anyEvent)
+			q.loseAll(hookRemoved)
 			delete(n.queues, key)
 		}
 	}
@@ -125,7 +124,7 @@ func (n *Notifier) StopTeamHooks() {
 	defer n.mu.Unlock()
 	for _, e := range n.teams.byID {
 		e.interrupt()
-		e.queue.lose(hookStopped, anyEvent)
+		e.queue.loseAll(hookStopped)
 	}
 	clear(n.teams.byID)
 	clear(n.teams.byNamespace)
@@ -151,6 +150,7 @@ func (n *Notifier) start(hook TeamHook) *teamEndpoint {
 	// Failed attempts concern only the team, so they reach neither the log nor the registry's
 	// tasks.
 	e.endpoint = newEndpoint(hook.Endpoint, n.queueOf(owner{Name: hook.Name, Team: hook.Team, ID: hook.ID}), task.NewRunner(nil))
+	e.wants = e.hook.wants
 	e.client.Transport = n.teams.transport
 	e.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	e.pause = func(failures int) time.Duration { return min(maxTeamBackoff, time.Second<<min(failures-1, 10)) }
@@ -163,17 +163,20 @@ func (n *Notifier) start(hook TeamHook) *teamEndpoint {
 	return e
 }
 
-// wanting returns the webhooks of the team that owns an event's repository, if they take its kind.
-// The source of a followed repository has already sent its changes.
-func (all *teamEndpoints) wanting(e api.Event) (list []*endpoint) {
-	if len(all.byID) == 0 || e.Blob || e.Action == api.ActionPull || images.IsFollowActor(e.User) {
+// wants reports whether a team's webhook takes an event's kind. The source of a followed repository
+// has already sent its changes.
+func (h *TeamHook) wants(e api.Event) bool {
+	return !isMinor(e) && !images.IsFollowActor(e.User) && slices.Contains(h.Actions, e.Action) && h.MaySend()
+}
+
+// owning returns the webhooks of the team that owns a repository.
+func (all *teamEndpoints) owning(repository string) (list []*endpoint) {
+	if len(all.byID) == 0 {
 		return nil
 	}
-	for name := e.Repository; name != path.Dir(name); name = path.Dir(name) {
+	for name := repository; name != path.Dir(name); name = path.Dir(name) {
 		for _, to := range all.byNamespace[name] {
-			if slices.Contains(to.hook.Actions, e.Action) && to.hook.MaySend() {
-				list = append(list, to.endpoint)
-			}
+			list = append(list, to.endpoint)
 		}
 	}
 	return list
@@ -266,9 +269,8 @@ func (n *Notifier) Test(r *http.Request, id, user string) (_ Delivery, wasSent b
 		return Delivery{}, false
 	}
 	defer e.testing.Unlock()
-	test := encodings{event: n.describe(r, api.Event{Action: ActionTest, Repository: e.hook.Namespace, User: user}).withoutClient()}
-	test.ID = uuid.NewV4().String()
-	test.Timestamp = time.Now()
+	test := encodings{event: n.describe(r, n.addressOf(r), api.Event{Action: ActionTest, Repository: e.hook.Namespace, User: user}).withoutClient()}
+	test.identify("")
 	encoded, err := test.in(e.format)
 	if err != nil {
 		return Delivery{}, false
