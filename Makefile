@@ -139,6 +139,7 @@ soak-models: ## run the models and the simulations with their planted bugs, and 
 	$(GO) test -timeout 4h ./internal/bucket -run TestSimulation -seeds=$(call seeds,1000) -planted
 	$(GO) test -timeout 4h ./internal/admin/blockadmin -run PlantedBugs -planted
 	$(GO) test -timeout 4h ./internal/admin/scanner -run TestModel -seeds=$(call seeds,500) -planted
+	$(GO) test -timeout 4h ./internal/server -run TestModelOfBlocks -seeds=$(call seeds,500) -planted
 	$(GO) test -timeout 4h ./internal/server/teamretention -run PlantedBugs -planted
 	$(GO) test -timeout 4h ./internal/server/access/tokens -run TestModelOfSignIns -seeds=$(call seeds,1000)
 	$(GO) test -timeout 4h ./internal/server/webhook -run TestModel -seeds=$(call seeds,500) -planted

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
@@ -31,11 +32,13 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 	p := live.Serve()
 	first := p.Image("shop/app", "1.0", "anna", "the first app", nil)
 	leak := p.Image("shop/app", "leak", "anna", "a password", nil)
+	p.Image("shop/base", "bad", "anna", "a worm", nil)
 	token := live.Token("robot:leaked --actions pull")
 	live.Run(0, "bucket sync")
 	live.Stop()
 	live.CopyDataTo(older)
 	second := live.Serve().Image("shop/app", "2.0", "anna", "the second app", nil)
+	live.Run(0, "block add shop/base:bad --reason INC-17")
 	live.Run(0, "token revoke "+token)
 	live.Run(0, "purge --yes shop/app@"+string(leak.Digest))
 	live.Run(0, "bucket sync")
@@ -47,6 +50,9 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 		return older.API().Status("GET", "/readyz") == http.StatusServiceUnavailable
 	})
 	older.RequireImage("shop/app:1.0", first, "the first app")
+	require.Contains(t, older.API().Expect(http.StatusForbidden, "GET", "/v2/shop/base/manifests/bad", nil).Text(), "INC-17")
+	older.API().Expect(http.StatusForbidden, "GET", "/v2/shop/app/manifests/leak", nil)
+	older.API().Expect(http.StatusNotFound, "GET", "/v2/shop/app/blobs/"+digest.FromString("a password").String(), nil)
 	older.AwaitPushStatus(http.StatusMethodNotAllowed)
 	require.Contains(t, clitest.Run(t, "mirror", "block", older.Base, "docker.io/app").Message(t), "a registry that accepts changes")
 	status := problemtest.Registry{URL: older.Base}

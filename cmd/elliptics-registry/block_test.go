@@ -46,6 +46,7 @@ func TestBlock(t *testing.T) {
 	require.Contains(t, string(s.Must(http.StatusForbidden, "ci", "GET", clitest.ProdApp+"manifests/bad", "", nil)), "a worm")
 	require.Regexp(t, `all copies .* root +a worm`, block(0, "root", "list"))
 	require.NotContains(t, block(0, "ci", "list"), "a worm")
+	require.Contains(t, clitest.MustRun(t, "ls", s.Base, "prod/app", "--token-file", filepath.Join(s.Dir, "ci")).ErrOut, "these tags are blocked: bad")
 	require.Regexp(t, " blocked\n", clitest.MustRun(t, "history", s.Base, "prod/app:bad", "--token-file", filepath.Join(s.Dir, "root")).Out)
 	explained := clitest.Run(t, "check-access", s.Base, "ci", "prod/app:bad", "--token-file", filepath.Join(s.Dir, "ci"))
 	require.Contains(t, bothOutputs(explained), "Every client is refused, because the image is blocked in this registry: a worm.")
@@ -100,7 +101,9 @@ func TestBlockedImageIsSkippedByFollowersAndImports(t *testing.T) {
 	follower.Await("/v2/app/manifests/good")
 	awaitPullStatus(t, follower, "alias", http.StatusNotFound)
 	follower.AwaitFollowStatus("tag new: skipped, because the source blocks it")
-	awaitPullStatus(t, follower, "copied", http.StatusOK)
+	awaitPullStatus(t, follower, "copied", http.StatusForbidden)
+	require.Regexp(t, `app@sha256:.* \(follow hq\) +a worm`, follower.Run(0, "block", "list").Out)
+	require.Contains(t, bothOutputs(follower.Run(cli.StatusProblems, "block", "rm", "app:copied")), "lift the block there")
 
 	target := clitest.StartSite(t, "single", "")[0]
 	require.Regexp(t, `app:new.* is blocked in this registry: a worm`, bothOutputs(target.Run(cli.StatusProblems, "import", source.Base)))
@@ -111,6 +114,14 @@ func TestBlockedImageIsSkippedByFollowersAndImports(t *testing.T) {
 	target.Run(0, "block", "add", string(unwanted.Digest), "--reason", "not here")
 	require.Regexp(t, `app:unwanted.* not here`, bothOutputs(target.Run(cli.StatusProblems, "import", source.Base)))
 	awaitPullStatus(t, target, "unwanted", http.StatusNotFound)
+
+	source.Stop()
+	follower.Stop()
+	follower.Start()
+	awaitPullStatus(t, follower, "copied", http.StatusForbidden)
+	follower.Run(0, "follow", "promote", "hq")
+	require.Contains(t, follower.Run(0, "block", "rm", "app:copied").Out, "lifted the block of app@")
+	awaitPullStatus(t, follower, "copied", http.StatusOK)
 }
 
 func bothOutputs(r clitest.Result) string { return r.Out + r.ErrOut }
@@ -132,4 +143,26 @@ func TestDamagedBlocksStopNoOtherPull(t *testing.T) {
 		clitest.RunProgram(t, nil, "repair", "--accept-loss", "--config", m.Config)
 	})
 	require.Contains(t, m.Run(0, "block", "list").Out, "a worm")
+}
+
+func TestStatusAndUndeleteReportBlockedImages(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	m := clitest.StartSite(t, "single", "")[0]
+	c := m.API()
+	c.Push("app", registrytest.Image("good"), "good")
+	c.Push("app", registrytest.Image("bad"), "bad")
+	report := func(tag string) {
+		c.PostJSON(http.StatusOK, "/ui/running/report", fmt.Sprintf(`{"environment": "production", "hosts": ["registry.test"], "images": ["registry.test/app:%s"]}`, tag))
+	}
+	report("bad")
+	clitest.MustRun(t, "block", "add", m.Base, "app:bad", "--reason", "a worm", "--yes")
+	m.Status().Rehearse(t, "running-image-blocked", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "app:bad (in production)")
+		report("good")
+	})
+
+	c.PostJSON(http.StatusOK, "/ui/commands/repository-rm", `{"repository": "app"}`)
+	require.Contains(t, bothOutputs(m.Run(cli.StatusProblems, "undelete", "app")), "skipped 1 blocked manifest")
+	awaitPullStatus(t, m, "good", http.StatusOK)
 }

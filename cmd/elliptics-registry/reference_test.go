@@ -52,7 +52,8 @@ These cases differ:
 
 | command | without ~--yes~ |
 | --- | --- |
-| ~block add~ | It acts at once, unless it warns of a running image, a shared platform, or a possible descendant. It then exits with status 2. |
+| ~block add~ | It acts at once, unless it warns of a running image, a shared platform, an ended delay, or a possibly related image. It then exits with status 2. |
+| ~mirror block~ | It acts at once, unless that ends a delay. It then exits with status 2. |
 | ~copy~ | It acts at once, unless the copies of a whole repository could make retention delete the destination's own tags. It then exits with status 2. |
 | ~import-v1~ | It skips the private repositories, imports the others, and exits with status 1. |
 | ~rm --free~ | It asks on a terminal, and acts at once in a script. |

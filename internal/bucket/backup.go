@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"math"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/contents"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/lease"
 )
 
@@ -82,6 +84,9 @@ type Options struct {
 	Logger *slog.Logger
 	// Now returns the time. Default: time.Now.
 	Now func() time.Time
+	// WithholdImages, if not nil, gets the blocks and purges that the registry must enforce while
+	// it is Behind, after each Refresh.
+	WithholdImages func([]denylist.Entry)
 }
 
 // pollInterval is how often Sync and Finish check whether the backup that they requested is done.
@@ -111,6 +116,9 @@ type Backup struct {
 	partSize    int64
 	maxResident int64
 	catalogPart int
+
+	// overflow maps a branch to its []denylist.Entry, if these do not all fit into the state.
+	overflow sync.Map
 }
 
 // New returns a Backup. It does no I/O.
@@ -155,6 +163,9 @@ func (b *Backup) Refresh(ctx context.Context) error {
 		s.Error, s.State = "cannot read the state of the backup: "+err.Error(), StateFailing
 	}
 	s.URL = b.bucket.String()
+	if b.opt.WithholdImages != nil {
+		b.opt.WithholdImages(b.withheldImages(&s))
+	}
 	b.status.Store(&s)
 	return err
 }

@@ -76,10 +76,10 @@
 // A rival is the newest snapshot that another copy has written to a branch that still matters
 // (state.State.Rivals). The leader compares the registry with each rival, and the status says what
 // the registry lacks (compare.go). A server that finds such changes when it starts is Behind: it
-// writes nothing, is not ready, and withholds (refuses, but keeps) the tokens that a rival has
-// revoked (standing.go). The status also lists the commands that repeat its own last decisions
-// after a recovery. A claim applies the decisions about security of the registry's own later
-// history, and keeps reporting whatever else it leaves behind.
+// writes nothing, is not ready, and withholds (refuses, but keeps) what a rival has revoked,
+// blocked, or purged (standing.go). The status also lists the commands that repeat its own last
+// decisions after a recovery. A claim applies the decisions about security of the registry's own
+// later history, and keeps reporting whatever else it leaves behind.
 //
 // A recovery can first ask whether the owner of the bucket still runs. This roll call is an object
 // that the owner deletes when it next lists the snapshots. A server marks its orderly stop in the

@@ -9,6 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -168,11 +169,33 @@ func (b *Backup) CheckBehind(ctx context.Context, timeout time.Duration) error {
 }
 
 // withhold adds the tokens that a rival has revoked, and the exceptions that it has withdrawn, to
-// s.Withheld. It does not end them permanently, because the rival may be a staging copy.
+// s.Withheld, and its blocks and purges to s.WithheldImages. It applies none of them permanently,
+// because the rival may be a staging copy.
 func (b *Backup) withhold(ctx context.Context, s *state.State, c *comparison) (changed bool, err error) {
 	ids, err := kinds.EndedBy(ctx, b.store, c.decisions)
 	s.Withheld, changed = s.Withheld.With(ids)
-	return changed, err
+	entries, refusedErr := kinds.RefusedBy(ctx, b.store, c.decisions)
+	union, grown, overflows := s.WithheldImages.With(entries)
+	s.WithheldImages = union
+	if overflows {
+		_, wasKnown := b.overflow.Swap(c.rival.Branch, entries)
+		if !wasKnown {
+			b.opt.Logger.Warn("the bucket has too many blocks and purges to store them all, so only the process that runs the backup refuses the rest", "branch", c.rival.Branch)
+		}
+	}
+	return changed || grown, errors.Join(err, refusedErr)
+}
+
+// withheldImages returns what the registry refuses in a status.
+func (b *Backup) withheldImages(s *Status) []denylist.Entry {
+	if s.Standing != Behind {
+		return nil
+	}
+	entries := s.withheldImages.Entries()
+	for _, all := range b.overflow.Range {
+		entries = append(entries, all.([]denylist.Entry)...)
+	}
+	return entries
 }
 
 // Withholds reports whether the registry must refuse the token or exception with the given ID,

@@ -113,12 +113,13 @@ type Status struct {
 
 	historyUnknown bool // state.State.HistoryUnknown
 
-	sync, stop progress
-	withheld   state.Withheld
-	owner      presence
-	isClaimed  bool   // another registry has claimed the bucket
-	isChecked  bool   // the leader has finished its first round
-	id         string // the backup's ID; "" until the registry has accepted this bucket
+	sync, stop     progress
+	withheld       state.Withheld
+	withheldImages state.WithheldImages
+	owner          presence
+	isClaimed      bool   // another registry has claimed the bucket
+	isChecked      bool   // the leader has finished its first round
+	id             string // the backup's ID; "" until the registry has accepted this bucket
 }
 
 // IsRolledBack reports whether the registry is Behind its own history, as on an older disk.
@@ -232,6 +233,7 @@ func readStatusWith(ctx context.Context, store *images.Store, now time.Time, has
 	}
 	s.MissingObjects = repairs.Value.StillMissing(st)
 	s.withheld = st.Withheld
+	s.withheldImages = st.WithheldImages
 	s.owner = r.Owner
 	s.isChecked = r.Checked
 	s.id = st.ID

@@ -74,7 +74,7 @@ func (s *Store) Block(ctx context.Context, b denylist.Entry) error {
 	}
 	var partsErr error
 	if !b.IsRegistryWide() {
-		partsErr = s.addParts(ctx, &b)
+		partsErr = s.AddBlockedParts(ctx, &b)
 	}
 	entries, err := BlockEntries(&b, ts)
 	if err != nil {
@@ -200,9 +200,9 @@ const partOf = " "
 
 func isPart(entry string) bool { return strings.Contains(entry, partOf) }
 
-// addParts adds the manifests that a blocked index contains to b.Parts, so that they are blocked
-// too. It does nothing if the index is not stored in this registry.
-func (s *Store) addParts(ctx context.Context, b *denylist.Entry) error {
+// AddBlockedParts adds the manifests that a blocked index contains to b.Parts, so that they are
+// blocked too. It does nothing if the index is not stored in this registry.
+func (s *Store) AddBlockedParts(ctx context.Context, b *denylist.Entry) error {
 	repository := b.Repository()
 	top := cmp.Or(b.Named(), b.Digest)
 	for i, next := 0, top; ; i++ {

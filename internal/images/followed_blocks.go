@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -211,12 +212,12 @@ func (s *Store) liftedAmong(ctx context.Context, l *denylist.List, asked []strin
 	if len(asked) == 0 {
 		return nil, nil
 	}
-	suspension, err := s.records.Suspension(ctx)
+	err := s.records.CheckNotSuspended(ctx)
+	if errors.Is(err, store.ErrSuspended) {
+		return nil, nil
+	}
 	if err != nil {
 		return nil, err
-	}
-	if !suspension.IsZero() {
-		return nil, nil
 	}
 	lifted := make(map[string]time.Time)
 	for _, key := range []string{db.BlocksList, db.FollowedBlocksList} {

@@ -104,7 +104,7 @@ func (s *Store) Summarize(ctx context.Context, repositories []string, followerID
 	}
 	summary := Summary{Registry: id, Repositories: list}
 	summary.Blocks, err = s.DenylistVersion(ctx)
-	if err != nil && !kv.IsDamage(err) { // A block never stops other images.
+	if err != nil && !kv.IsUnreadable(err) { // A block never stops other images.
 		return Summary{}, err
 	}
 	if followerID == id {

@@ -4,7 +4,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"os/exec"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,12 +15,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/blockadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/buildtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
@@ -132,4 +138,30 @@ func TestFullListOfBlocksCostsNoReads(t *testing.T) {
 	for name, got := range measureCosts(t, r, calls) {
 		require.Equal(t, everydayCosts["single"][name].reads, got.reads, name)
 	}
+}
+
+// The runbook's command lists a token's pushes, and nothing else that the token has done.
+func TestRunbookListsThePushesOfAToken(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	for _, program := range []string{"sh", "curl", "jq"} {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skipf("%s is not installed", program)
+		}
+	}
+	r := configFile{more: loginsOf(t, "root") + `policy: {access: [{name: operators, admin: [root]}, {name: shop, repositories: ["shop/**"], push: [root, "robot:ci"]}]}`}.start(t)
+	root := clientAs(t, r.url, "root")
+	token := registrytest.Decode[ops.NewToken](t, root.PostJSON(http.StatusCreated, "/ui/tokens/create", `{"robot": "ci"}`).Content)
+	job := registrytest.New(t, r.url).As("robot", token.Secret)
+	good, bad := job.Push("shop/base", registrytest.Image("good"), "17"), job.Push("shop/base", registrytest.Image("bad"), "17")
+	job.Pull("shop/base", "17", bad)
+	require.Error(t, job.TryPush("other/base", good, "17"))
+	root.Push("shop/app", registrytest.Image("app"), "1")
+
+	line := regexp.MustCompile(`\$ (curl .*)`).FindStringSubmatch(filetest.Read(t, "../../docs/runbooks/leaked-token.md"))[1]
+	line = strings.NewReplacer("https://registry.example.com", r.url, "TOKEN_ID", token.ID, "-u root", "-u root:"+secrettest.Password("root")).Replace(line)
+	out, err := exec.CommandContext(t.Context(), "sh", "-c", line).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	const row = `\S+Z\t127.0.0.1\tshop/base@%s\t17\n`
+	require.Regexp(t, fmt.Sprintf("^"+row+row+"$", bad.Digest, good.Digest), string(out))
 }

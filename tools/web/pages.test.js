@@ -171,6 +171,7 @@ mirror: {registries: [{name: docker.io, url: "${upstream.url}", check: 0s, delay
   await page.goto(mirror.url + "/ui/image/docker.io/library/alpine:3");
   await accessible(page);
   await page.getByRole("button", { name: "Block" }).click();
+  await page.getByRole("link", { name: "block it only in the cache" }).click();
   await page.getByLabel("Reason").fill("<img src=x onerror='window.hacked=1'>");
   await page.getByRole("button", { name: "Block", exact: true }).click({ timeout: 60_000 });
   await page.getByText("It runs in production").waitFor();
@@ -195,7 +196,7 @@ test("an administrator blocks a pushed image on accessible pages", async (t) => 
   await page.getByLabel("Reason").fill("a worm");
   await accessible(page);
   await page.getByRole("button", { name: "Block", exact: true }).click();
-  await page.getByText("A follower keeps serving").waitFor();
+  await page.getByText("Blocked sha256:").waitFor();
   await accessible(page);
   await page.goto(own.url + "/ui/image/shop/app:1");
   await page.getByText("This image is blocked").waitFor();

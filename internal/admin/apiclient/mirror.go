@@ -15,9 +15,9 @@ type Mirror struct{ client *Client }
 // Mirror returns the client for the registry's pull-through cache.
 func (c *Client) Mirror() Mirror { return Mirror{c} }
 
-// Block blocks an image, and removes it from the cache. The reason may be "".
-func (m Mirror) Block(ctx context.Context, image images.ImageRef, reason string) (*mirroradmin.BlockResult, error) {
-	return Do(ctx, m.client, ops.Block, ops.BlockRequest{Image: image.String(), Reason: reason})
+// Block blocks an image, and removes it from the cache.
+func (m Mirror) Block(ctx context.Context, image images.ImageRef, opt mirroradmin.BlockOptions) (*mirroradmin.BlockResult, error) {
+	return Do(ctx, m.client, ops.Block, ops.BlockRequest{Image: image.String(), Reason: opt.Reason, Yes: opt.Yes, DryRun: opt.DryRun})
 }
 
 // Unblock lifts a block.

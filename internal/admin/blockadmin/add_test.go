@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
@@ -39,6 +40,11 @@ func (f fixture) operator() blockadmin.Operator {
 
 // build pushes an image with a layer for each step, and with builder in its history.
 func (f fixture) build(repository, builder string, steps ...string) *images.Manifest {
+	return imagestest.Put(f.T, f.Store, repository, f.upload(repository, builder, steps...), "1")
+}
+
+// upload is like build, but returns the manifest instead of pushing it.
+func (f fixture) upload(repository, builder string, steps ...string) []byte {
 	var diffIDs, history []string
 	var layers []v1.Descriptor
 	for _, step := range steps {
@@ -47,7 +53,7 @@ func (f fixture) build(repository, builder string, steps ...string) *images.Mani
 		history = append(history, fmt.Sprintf(`{"created_by": "%s %s"}`, builder, step))
 	}
 	config := fmt.Appendf(nil, `{"os": "linux", "architecture": "amd64", "rootfs": {"diff_ids": [%s]}, "history": [%s]}`, strings.Join(diffIDs, ","), strings.Join(history, ","))
-	return imagestest.Put(f.T, f.Store, repository, imagestest.Image(f.T, imagestest.PutBlob(f.T, f.Store, repository, config), nil, layers...), "1")
+	return imagestest.Image(f.T, imagestest.PutBlob(f.T, f.Store, repository, config), nil, layers...)
 }
 
 func (f fixture) add(m *images.Manifest, yes bool) (*blockadmin.Plan, error) {
@@ -107,9 +113,13 @@ func TestIncompleteBlockHasProblems(t *testing.T) {
 	}
 	require.NoError(t, f.Block(t.Context(), filler))
 
+	preview, err := f.operator().Plan(t.Context(), string(base.Digest), true)
+	require.NoError(t, err)
 	plan, err := f.add(base, false)
 	require.NoError(t, err)
-	require.Regexp(t, "can be searched.*: damaged .*only the image is blocked", strings.Join(plan.Problems, " "))
+	require.Equal(t, plan.Problems, preview.Problems)
+	require.Len(t, preview.Images, 1)
+	require.Regexp(t, "only the image is blocked.*can be searched.*: damaged", strings.Join(plan.Problems, " "))
 	require.True(t, f.isBlocked(base))
 	require.False(t, f.isBlocked(app))
 }
@@ -132,4 +142,36 @@ func TestBlockSaysWhatItCouldNotSearch(t *testing.T) {
 	plan, err = f.add(base, true)
 	require.NoError(t, err)
 	require.Contains(t, strings.Join(plan.Problems, " "), "the list of repositories is damaged")
+}
+
+func TestUnreadableConfigurationNeedsConsentForOtherLayers(t *testing.T) {
+	f := newFixture(t)
+	cache := func(repository, layer string) *images.Manifest {
+		content := imagestest.Image(t, imagestest.Describe([]byte("{}\n"), v1.MediaTypeImageConfig), nil, imagestest.Describe([]byte(layer), v1.MediaTypeImageLayer))
+		m, err := f.PutManifest(t.Context(), repository, images.PutManifest{Content: content, Tags: []string{"1"}, Origin: "docker.io"})
+		require.NoError(t, err)
+		return m
+	}
+	bad, other := cache("docker.io/shop/policy", "bad"), cache("docker.io/billing/policy", "other")
+	_, err := f.add(bad, false)
+	require.Regexp(t, "although they have other layers.*billing/policy:1@", err)
+	_, err = f.add(bad, true)
+	require.NoError(t, err)
+	require.True(t, f.isBlocked(other))
+}
+
+func TestFingerprintsOutliveTheImage(t *testing.T) {
+	f := newFixture(t)
+	base := f.build("base", "a", "os")
+	_, err := f.add(base, false)
+	require.NoError(t, err)
+	_, err = gc.New(f.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "base", Digest: base.Digest, By: images.ByPurge})
+	require.NoError(t, err)
+	_, err = f.add(base, false) // A repetition keeps the parts.
+	require.NoError(t, err)
+	require.NoError(t, f.ReadDenylist(t.Context()))
+
+	_, err = f.PutManifest(t.Context(), "app", images.PutManifest{Content: f.upload("app", "a", "os", "app")})
+	require.ErrorContains(t, err, "because of its base: a worm")
+	f.build("app", "a", "clean", "app")
 }

@@ -65,6 +65,10 @@ func (e Entry) String() string {
 type List struct {
 	mirroradmin.BlockList
 	Images []Entry `json:"images,omitempty"` // the registry-wide blocks, newest first; only for administrators
+	// The blocks of the sources of followed repositories; only for administrators.
+	Followed []FollowedEntry `json:"followed,omitempty"`
+	// The user is no administrator, so the list has only the blocks of the cache.
+	OnlyCache bool `json:"only_cache,omitempty"`
 }
 
 // List lists all blocks.
@@ -83,14 +87,23 @@ func (o Operator) List(ctx context.Context) (*List, error) {
 			list.Images = append(list.Images, EntryOf(&b))
 		}
 	}
+	followed, err := o.Images.Store.FollowedBlocks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range followed {
+		list.Followed = append(list.Followed, followedEntryOf(b))
+	}
 	slices.SortStableFunc(list.Images, func(a, b Entry) int { return b.Since.Compare(a.Since) })
 	return list, nil
 }
 
 // Lifted describes the outcome of lifting a block.
 type Lifted struct {
-	Lifted  []Entry  `json:"lifted"`
-	Notices []string `json:"notices,omitempty"` // says what stays blocked
+	Lifted []Entry `json:"lifted"`
+	// The blocks of a former source that were lifted in promoted repositories.
+	Followed []FollowedEntry `json:"followed,omitempty"`
+	Notices  []string        `json:"notices,omitempty"` // says what stays blocked
 }
 
 // Remove lifts the block of an image and, if builtOn is set, that of its descendants.
@@ -99,7 +112,15 @@ func (o Operator) Remove(ctx context.Context, name string, builtOn bool) (*Lifte
 	if err != nil {
 		return nil, err
 	}
-	image, err := o.resolve(ctx, name, digestsOf(blocks))
+	followed, err := o.Images.Store.FollowedBlocks(store.IgnoreGaps(ctx))
+	if err != nil {
+		return nil, err
+	}
+	known := digestsOf(blocks)
+	for _, b := range followed {
+		known = append(known, b.Digest)
+	}
+	image, err := o.resolve(ctx, name, known)
 	if err != nil {
 		return nil, err
 	}
@@ -111,8 +132,11 @@ func (o Operator) Remove(ctx context.Context, name string, builtOn bool) (*Lifte
 			kept = append(kept, b)
 		}
 	}
-	result := &Lifted{Notices: overlaps(image.Digest, lifted, kept)}
-	if len(lifted) == 0 {
+	result := &Lifted{Lifted: []Entry{}, Notices: overlaps(image.Digest, lifted, kept)}
+	if err := o.liftFollowed(ctx, image, followed, result); err != nil {
+		return nil, err
+	}
+	if len(lifted)+len(result.Followed) == 0 {
 		why := append([]string{string(image.Digest) + " has no block of its own"}, result.Notices...)
 		return nil, imageadmin.Error{Kind: imageadmin.Refused, Err: errors.New(strings.Join(why, "; "))}
 	}

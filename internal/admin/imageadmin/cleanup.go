@@ -12,10 +12,13 @@ import (
 // Untagged lists the untagged images of a repository. With onlyTotals, it omits Listing.Images.
 func (o Operator) Untagged(ctx context.Context, selection untagged.Selection, onlyTotals bool) (*untagged.Listing, error) {
 	listing, err := untagged.List(ctx, o.Store, selection)
-	if err == nil && onlyTotals {
+	if err != nil {
+		return nil, err
+	}
+	if onlyTotals {
 		listing.Images = nil
 	}
-	return listing, err
+	return listing, o.MarkBlocked(ctx, listing.Repository, listing.Images)
 }
 
 // RemoveUntagged deletes the images that a listing has found deletable.

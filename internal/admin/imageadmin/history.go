@@ -7,7 +7,6 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
@@ -58,17 +57,15 @@ func (o Operator) History(ctx context.Context, image images.ImageRef) (*History,
 	if err := runs.ExtendHistory(ctx, image.Repository, versions); err != nil {
 		return nil, err
 	}
-	blocks, err := o.Store.StoredDenylist(ctx)
+	blocks, err := o.denylist(ctx)
 	if err != nil {
 		return nil, err
 	}
-	place := o.placeOf(image.Repository, image.Tag)
 	history := &History{Changes: []HistoryEntry{}}
 	for _, v := range versions {
 		if only == "" || v.Digest == only {
 			entry := describeVersion(v)
-			block, _ := o.Store.Covering(ctx, blocks, place, v.Digest) // A damaged image keeps its history.
-			entry.Blocked = block != nil && v.Digest != ""
+			entry.Blocked = o.isBlocked(ctx, blocks, image.Repository, image.Tag, v.Digest)
 			history.Changes = append(history.Changes, entry)
 		}
 	}
@@ -76,11 +73,6 @@ func (o Operator) History(ctx context.Context, image images.ImageRef) (*History,
 		return nil, errorf(Unknown, "%s:%s has not pointed to %s in its last 50 changes", image.Repository, image.Tag, only)
 	}
 	return history, nil
-}
-
-// placeOf returns where a client would request an image, whose repository is named as stored.
-func (o Operator) placeOf(repository, tag string) denylist.Place {
-	return denylist.Place{Repository: repository, Tag: tag, IsCached: o.resolve(repository).Mirrored}
 }
 
 func describeVersion(v images.TagVersion) HistoryEntry {

@@ -37,6 +37,7 @@ type ListedTag struct {
 	// The tag is sha256-HEX and keeps the image with that digest, which no other tag or tagged
 	// index does.
 	OnlyName bool `json:"only_name,omitempty"`
+	Blocked  bool `json:"blocked,omitempty"` // a block refuses the tag or its image
 }
 
 // ListPage describes one page of a listing of repositories or tags.
@@ -114,6 +115,13 @@ func (o Operator) listTags(ctx context.Context, within images.ImageRef, after st
 	page.Tags, err = describeTags(ctx, o.Store, within.Repository, tags)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", within, err)
+	}
+	blocks, err := o.denylist(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for i, t := range page.Tags {
+		page.Tags[i].Blocked = o.isBlocked(ctx, blocks, within.Repository, t.Name, t.Digest)
 	}
 	return page, nil
 }

@@ -4,11 +4,11 @@
 package mirroradmin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/opencontainers/go-digest"
 
@@ -72,9 +72,16 @@ func (o Operator) resolve(image images.ImageRef) (images.ImageRef, error) {
 	return image, nil
 }
 
+// BlockOptions holds the details of a new block.
+type BlockOptions struct {
+	Reason string // may be ""
+	Yes    bool   // block the image even if that ends a delay
+	DryRun bool   // only find the notices and the environments
+}
+
 // Block blocks an image and removes it from the cache, as mirror.BlockImage describes. If only the
 // removal fails, Block returns both the result and the error.
-func (o Operator) Block(ctx context.Context, image images.ImageRef, reason string) (*BlockResult, error) {
+func (o Operator) Block(ctx context.Context, image images.ImageRef, opt BlockOptions) (*BlockResult, error) {
 	image, err := o.resolve(image)
 	if err != nil {
 		return nil, err
@@ -84,13 +91,16 @@ func (o Operator) Block(ctx context.Context, image images.ImageRef, reason strin
 	if result.Running, err = running.WhereRuns(ctx, o.Store, image); err != nil {
 		result.Notices = []string{fmt.Sprintf("cannot check whether %s runs: %v", image, err)}
 	}
-	// A pull during the block can already end the wait, so list the waiting images first too.
-	var waiting []delay.Image
-	var delayErr error
-	if o.Delayed != nil {
-		waiting, delayErr = o.Delayed.Waiting(ctx, image.Repository)
+	concerns := o.delayConcerns(ctx, image)
+	result.Notices = append(result.Notices, concerns...)
+	switch {
+	case opt.DryRun:
+		result.Image = image.String()
+		return result, nil
+	case len(concerns) > 0 && !opt.Yes:
+		return nil, InvalidError{fmt.Errorf("nothing was blocked, because the block needs consent (--yes): %s", strings.Join(concerns, "; "))}
 	}
-	blocked, err := mirror.BlockImage(ctx, o.Store, mirror.BlockRequest{Image: image, Reason: reason, By: o.By, Await: o.Await})
+	blocked, err := mirror.BlockImage(ctx, o.Store, mirror.BlockRequest{Image: image, Reason: opt.Reason, By: o.By, Await: o.Await})
 	o.Audit(image, err)
 	switch {
 	case errors.Is(err, images.ErrReasonInvalid):
@@ -108,10 +118,8 @@ func (o Operator) Block(ctx context.Context, image images.ImageRef, reason strin
 	if isRepository && !blocked.Removed && err == nil {
 		result.Notices = append(result.Notices, "nothing was cached under the name "+image.Repository+", and a block covers only that repository, not those below it")
 	}
-	undelayed, blocksErr := o.Undelayed(ctx, waiting)
-	result.Notices = append(result.Notices, undelayed...)
-	if cause := cmp.Or(delayErr, blocksErr); cause != nil {
-		result.Notices = append(result.Notices, fmt.Sprintf("cannot check whether a tag will now serve its waiting image without a delay: %v", cause))
+	if blocked.Block.Tag() != "" && blocked.Block.Digest == "" {
+		result.Notices = append(result.Notices, "nothing was cached under the name "+result.Image+", so the block covers only that tag, and no image")
 	}
 	return result, err
 }

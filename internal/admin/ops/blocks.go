@@ -1,8 +1,6 @@
 package ops
 
-import (
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/blockadmin"
-)
+import "github.com/elliptics-registry/elliptics-registry/internal/admin/blockadmin"
 
 // These are the operations on blocks. Only the list includes those of the cache.
 var (
@@ -20,10 +18,10 @@ type PlanBlockRequest struct {
 
 // AddBlockRequest describes a new registry-wide block.
 type AddBlockRequest struct {
-	Image   string `json:"image" param:"required"`                             // DIGEST, REPOSITORY:TAG, or REPOSITORY@DIGEST
-	Reason  string `json:"reason" param:"required" jsonschema:"maxLength=200"` // up to 200 bytes of text, which clients will see
-	BuiltOn bool   `json:"built_on,omitempty"`                                 // also block the images that now extend the image
-	Yes     bool   `json:"yes,omitempty"`                                      // block the image even if the plan has concerns
+	Image   string `json:"image" param:"required"`                                   // DIGEST, REPOSITORY:TAG, or REPOSITORY@DIGEST
+	Reason  string `json:"reason" param:"required,blank" jsonschema:"maxLength=200"` // up to 200 bytes of text, which clients will see
+	BuiltOn bool   `json:"built_on,omitempty"`                                       // also block the images that extend the image
+	Yes     bool   `json:"yes,omitempty"`                                            // block the image even if the plan has concerns
 }
 
 // RemoveBlockRequest names a registry-wide block to lift.

@@ -1,8 +1,6 @@
 package ops
 
-import (
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
-)
+import "github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 
 // These are the operations on the pull-through cache.
 var (
@@ -22,4 +20,6 @@ type MirroredImage struct {
 type BlockRequest struct {
 	Image  string `json:"image" param:"required"`                                    // REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST
 	Reason string `json:"reason,omitempty" param:"blank" jsonschema:"maxLength=200"` // up to 200 bytes of text for clients that ask for the image
+	Yes    bool   `json:"yes,omitempty"`                                             // block the image even if a delayed tag then serves its waiting image at once
+	DryRun bool   `json:"dry_run,omitempty"`                                         // only report the notices and the environments
 }

@@ -50,6 +50,8 @@ type State struct {
 	Behind bool `json:"behind,omitempty"`
 	// Withheld holds the tokens and exceptions that a registry refuses while it is Behind.
 	Withheld Withheld `json:"withheld,omitzero"`
+	// WithheldImages holds the blocked and purged content that it refuses meanwhile.
+	WithheldImages WithheldImages `json:"withheld_images,omitzero"`
 	// EvictedProtected records that this registry has written its final snapshot. A superseded
 	// registry writes that snapshot to keep its evicted blobs in the bucket. If an operator later
 	// drops the snapshot, the flag keeps the registry from writing it again.
@@ -202,6 +204,7 @@ func (s *State) MayWrite() bool {
 func (s *State) CatchUp() {
 	s.Behind = false
 	s.Withheld = Withheld{}
+	s.WithheldImages = nil
 }
 
 // IsReplacedBy reports whether a rival takes the place of this registry, whose own last changes

@@ -21,15 +21,15 @@ func addCommand() *cobra.Command {
 		Use:   "add [URL] IMAGE",
 		Short: "Refuse an image and its copies in every repository",
 		Long: `Refuse an image, its platforms, and their copies in every repository, to every client.
-IMAGE is a digest, REPOSITORY:TAG, or REPOSITORY@DIGEST. Within ten seconds, pulls, pushes,
-copies, and undeletes fail with the reason. Nothing is deleted, containers keep running, and
-you can push another image under the same tag. To undo the block, run "block rm".
+IMAGE is a digest, an image ID, REPOSITORY:TAG, or REPOSITORY@DIGEST. Within ten seconds,
+pulls, pushes, copies, and undeletes fail with the reason, and so do later pushes of a
+converted or relabeled copy. Followers refuse the image from their next poll on. Nothing is
+deleted, containers keep running, and you can push another image under the same tag. To undo
+the block, run "block rm".
 
 The command first prints what it will block. It needs --yes if one of these images runs, if
-another index shares a platform, or if --built-on leaves out an image that has the same
-layers. It exits with status 1 if it could not search every repository.
-
-A follower keeps serving its copies, so run the command there too.` + target.AdminURLHelp + cli.ExitHelp,
+another index shares a platform, if the block ends a delay, or if it cannot tell whether an
+image is related. It exits with status 1 if the block is incomplete, and says why.` + target.AdminURLHelp + cli.ExitHelp,
 		Example: `  elliptics-registry block add https://registry.example.com shop/app:1.4 --built-on --reason "malicious build, see INC-17"`,
 		Args:    cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
@@ -48,7 +48,7 @@ A follower keeps serving its copies, so run the command there too.` + target.Adm
 	t.addFlags(cmd, "print the blocked images in JSON")
 	consent.AttachForSomeCases(cmd, "block the images despite the warnings that need consent")
 	cmd.Flags().StringVar(&request.Reason, "reason", "", "`text` that every refused client will see (required)")
-	cmd.Flags().BoolVar(&request.BuiltOn, "built-on", false, "also block the images that are now built on it")
+	cmd.Flags().BoolVar(&request.BuiltOn, "built-on", false, "also block the images that are built on it, now or later")
 	return cmd
 }
 
@@ -79,7 +79,6 @@ func (t *registry) add(cmd *cobra.Command, o operator, request blockadmin.Reques
 		fmt.Fprintln(text, "blocked", e)
 	}
 	fmt.Fprintf(text, "within ten seconds, clients get status 403 and see the reason %q\n", request.Reason)
-	fmt.Fprintln(text, "a follower keeps serving its copies, so repeat this command there")
 	undo := []string{string(done.Digest)}
 	if request.BuiltOn {
 		undo = append(undo, "--built-on")

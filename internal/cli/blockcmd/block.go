@@ -120,7 +120,8 @@ func listCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [URL]",
 		Short: "List the blocked images",
-		Long: `List the blocks of "block add" and of "mirror block".
+		Long: `List the blocks of "block add" and of "mirror block", and those that a follower has
+adopted from its source.
 
 With a URL, the command works from any machine. Only an administrator sees all blocks.` + cli.ExitHelp,
 		Args:        cobra.NoArgs,
@@ -133,6 +134,9 @@ With a URL, the command works from any machine. Only an administrator sees all b
 				}
 				if t.json {
 					return t.writeJSON(cmd, list)
+				}
+				if list.OnlyCache {
+					cli.PrintWarning(cmd, `without the permission admin, the list has only the blocks of the cache; "ls" marks every blocked tag`)
 				}
 				return printList(cmd.OutOrStdout(), list)
 			})
@@ -151,6 +155,9 @@ func printList(w io.Writer, list *blockadmin.List) error {
 		}
 		rows = append(rows, []string{string(e.Digest), covers, e.Since.Format(time.RFC3339), e.By, e.Reason})
 	}
+	for _, e := range list.Followed {
+		rows = append(rows, []string{e.String(), "its repository", e.Since.Format(time.RFC3339), images.FollowActor(e.Source), e.Reason})
+	}
 	for _, e := range list.Blocked {
 		rows = append(rows, []string{e.Image, "the cache", e.Since.Format(time.RFC3339), e.By, e.Reason})
 	}
@@ -167,7 +174,8 @@ func removeCommand() *cobra.Command {
 IMAGE is the digest that "block list" prints, or a name of that image. An image that another
 block covers stays blocked. To undo this command, run "block add" again.
 
-"mirror unblock" lifts the blocks of "mirror block".` + target.AdminURLHelp + cli.ExitHelp,
+A block that a follower has adopted from its source can be lifted here only after
+"follow promote". "mirror unblock" lifts the blocks of "mirror block".` + target.AdminURLHelp + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			if err := checkName(args[0]); err != nil {
@@ -179,6 +187,9 @@ block covers stays blocked. To undo this command, run "block add" again.
 					return err
 				}
 				for _, e := range done.Lifted {
+					fmt.Fprintln(t.text(cmd), "lifted the block of", e)
+				}
+				for _, e := range done.Followed {
 					fmt.Fprintln(t.text(cmd), "lifted the block of", e)
 				}
 				t.warn(cmd, done.Notices)

@@ -70,7 +70,11 @@ use.` + target.URLHelp + cli.ExitHelp,
 				if asJSON {
 					return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), list)
 				}
-				return table.Print(cmd.OutOrStdout(), imageRows(list, cli.IsTerminal(cmd.OutOrStdout())))
+				onTerminal := cli.IsTerminal(cmd.OutOrStdout())
+				if blocked := blockedTags(list); len(blocked) > 0 && !onTerminal {
+					cli.PrintWarning(cmd, "these tags are blocked: "+cli.FirstFew(blocked))
+				}
+				return table.Print(cmd.OutOrStdout(), imageRows(list, onTerminal))
 			})
 		}),
 	}
@@ -82,8 +86,8 @@ use.` + target.URLHelp + cli.ExitHelp,
 	return cmd
 }
 
-// imageRows returns the list as a table. Only a terminal gets a column that labels build caches,
-// because scripts rely on the time being the last field.
+// imageRows returns the list as a table. Only a terminal gets the columns that label build caches
+// and blocked images, because scripts rely on the time being the last field.
 func imageRows(l *imageadmin.ImageList, onTerminal bool) (rows [][]string) {
 	if l.Repository == "" {
 		rows = append(rows, []string{"REPOSITORY"})
@@ -102,5 +106,24 @@ func imageRows(l *imageadmin.ImageList, onTerminal bool) (rows [][]string) {
 			rows[i+1] = append(rows[i+1], t.Kind)
 		}
 	}
+	if onTerminal && len(blockedTags(l)) > 0 {
+		rows[0] = append(rows[0], "NOTE")
+		for i, t := range l.Tags {
+			note := "-"
+			if t.Blocked {
+				note = "blocked"
+			}
+			rows[i+1] = append(rows[i+1], note)
+		}
+	}
 	return rows
+}
+
+func blockedTags(l *imageadmin.ImageList) (names []string) {
+	for _, t := range l.Tags {
+		if t.Blocked {
+			names = append(names, t.Name)
+		}
+	}
+	return names
 }

@@ -81,6 +81,9 @@ func undelete(cmd *cobra.Command, operator target.ImageOperator, want images.Ima
 		cli.PrintWarning(cmd, "retention may delete these tags again, because a rule matches them: "+cli.FirstFew(report.MayExpire)+
 			"; to keep an image, change the rule, or add a tag that it does not match")
 	}
+	if err == nil && len(report.Blocked) > 0 {
+		err = cli.ProblemsError{Err: fmt.Errorf(`skipped %s; "block list" shows the blocks`, cli.Plural(len(report.Blocked), "blocked manifest"))}
+	}
 	return errors.Join(err, flags.Write(cmd.OutOrStdout(), report))
 }
 

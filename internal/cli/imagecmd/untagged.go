@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -37,10 +38,14 @@ func listUntagged(cmd *cobra.Command, operator target.ImageOperator, repository 
 	}
 	rows := [][]string{{"DIGEST", "SIZE", "PUSHED", "FORMER TAG", "NOTE"}}
 	for _, image := range l.Images {
-		note := "-"
-		if image.Spared != "" {
-			note = "kept: " + string(image.Spared)
+		var notes []string
+		if image.Blocked {
+			notes = append(notes, "blocked")
 		}
+		if image.Spared != "" {
+			notes = append(notes, "kept: "+string(image.Spared))
+		}
+		note := cmp.Or(strings.Join(notes, ", "), "-")
 		rows = append(rows, []string{string(image.Digest), cli.Size(image.Bytes), image.Pushed.Format(time.RFC3339), cmp.Or(image.FormerTag, "-"), note})
 		for _, part := range image.Parts {
 			rows = append(rows, []string{"  " + string(part.Digest), cli.Size(part.Bytes), "-", "-", cmp.Or(part.Name, part.Kind)})

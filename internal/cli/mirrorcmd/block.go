@@ -19,6 +19,7 @@ import (
 func mirrorBlockCommand() *cobra.Command {
 	registry := mirrorTarget{action: access.ActionBlock}
 	var reason string
+	var consent cli.Consent
 	cmd := &cobra.Command{
 		Use:   "block [URL] IMAGE",
 		Short: "Remove an image of another registry, and never fetch it again",
@@ -32,7 +33,7 @@ here. Blocking a cached index also blocks its images. To undo a block, run
 "mirror unblock". The image is then fetched again, if the upstream registry still has it.
 
 If a delayed tag serves the blocked image, the tag moves to its waiting image without a
-delay. Check that image first; "mirror waiting" lists it.
+delay, so the command needs --yes. Check that image first; "mirror waiting" lists it.
 
 Docker and containerd may then ask the upstream registry directly, so block it in your
 firewall too.` + target.AdminURLHelp + cli.ExitHelp,
@@ -49,7 +50,7 @@ firewall too.` + target.AdminURLHelp + cli.ExitHelp,
 				return cli.Usagef("--reason: it is not valid UTF-8")
 			}
 			return registry.run(cmd, func(operator mirrorOperator) error {
-				done, err := operator.Block(cmd.Context(), image, reason)
+				done, err := operator.Block(cmd.Context(), image, mirroradmin.BlockOptions{Reason: reason, Yes: consent.Yes, DryRun: consent.IsDryRun()})
 				if done != nil {
 					warnOfNotices(cmd, done.Notices)
 					cli.WarnOfEnvironments(cmd, cli.Printable(done.Image), done.Running, nil)
@@ -58,6 +59,10 @@ firewall too.` + target.AdminURLHelp + cli.ExitHelp,
 					return err
 				}
 				return registry.write(cmd, done, func() error {
+					if consent.IsDryRun() {
+						_, err := fmt.Fprintln(cmd.OutOrStdout(), "would block", cli.Printable(done.Image))
+						return err
+					}
 					printBlocked(cli.PrintableLines(cmd.OutOrStdout()), done)
 					return nil
 				})
@@ -65,6 +70,7 @@ firewall too.` + target.AdminURLHelp + cli.ExitHelp,
 		}),
 	}
 	registry.addFlags(cmd, "print what was done in JSON")
+	consent.AttachForSomeCases(cmd, "block the image even if that ends a delay")
 	cmd.Flags().StringVar(&reason, "reason", "", "`text` for clients that ask for the image")
 	return cmd
 }

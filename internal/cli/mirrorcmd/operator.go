@@ -25,7 +25,7 @@ import (
 
 // mirrorOperator is a mirroradmin.Operator on the local storage, or an apiclient.Mirror.
 type mirrorOperator interface {
-	Block(ctx context.Context, image images.ImageRef, reason string) (*mirroradmin.BlockResult, error)
+	Block(ctx context.Context, image images.ImageRef, opt mirroradmin.BlockOptions) (*mirroradmin.BlockResult, error)
 	Unblock(ctx context.Context, image images.ImageRef) (*mirroradmin.BlockEntry, error)
 	Blocked(ctx context.Context) (*mirroradmin.BlockList, error)
 	Waiting(ctx context.Context) (*mirroradmin.WaitingList, error)

@@ -110,6 +110,9 @@ func printResults(out io.Writer, results *search.Results, table *cli.DigestTable
 	}
 	for _, hit := range results.Hits {
 		var matches []string
+		if hit.Blocked {
+			matches = append(matches, "(blocked)")
+		}
 		for _, m := range hit.Matches {
 			text := strings.TrimSpace(m.Package + " " + m.Version)
 			if m.SourcePackage != "" {

@@ -92,10 +92,12 @@ func (h *History) TagsOf(m *Manifest) (names []string) {
 // that continue one of them. An index counts as a copy only if it has the same digest.
 func (h *History) Uses(of *Manifest) (copies, descendants []*Manifest) {
 	for _, m := range h.Manifests {
+		// A build from a warm cache differs only in its author and times.
+		repeats := func(other *Manifest) bool { return m.Image != nil && m.Image.Stage == other.Image.Stage }
 		continues := func(base *Manifest) bool { return m.Image != nil && m.Image.Continues(base.Image) }
 		switch {
 		case m.State == Erased:
-		case m.Digest == of.Digest, of.Has(m.Image):
+		case m.Digest == of.Digest, slices.ContainsFunc(of.Images(), repeats):
 			copies = append(copies, m)
 		case slices.ContainsFunc(of.Images(), continues):
 			descendants = append(descendants, m)

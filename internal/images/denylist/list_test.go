@@ -67,6 +67,13 @@ func TestFingerprintsAgreeWithTheirDefinition(t *testing.T) {
 	})
 }
 
+// Entries of earlier releases must keep matching.
+func TestFingerprintsNeverChange(t *testing.T) {
+	b := &Build{Platform: "linux/amd64/v1", DiffIDs: []digest.Digest{"sha256:a"}, Commands: []string{"ADD a"}, Settings: "none"}
+	require.EqualValues(t, "copy-v1:41a18cd9087d848439c50c03737bb0b793d65f2a1263167e7f471e186c9cba7b", b.CopyFingerprint())
+	require.EqualValues(t, "base-v1:eae50a75ecf9dd1a0934ec6dbf292a4e31f7e5fc9eb0bf2502a74847c2e4008d", b.BaseFingerprint())
+}
+
 func hasPrefix[T comparable](list, prefix []T) bool {
 	return len(list) >= len(prefix) && slices.Equal(list[:len(prefix)], prefix)
 }

@@ -43,7 +43,8 @@ type Image struct {
 	Parts        []Part        `json:"parts,omitempty"`
 	Tags         []string      `json:"tags,omitempty"` // the attached tags that a cleanup deletes with the image
 	// The number of visible tags whose image is built on this one. Only a server counts them.
-	BuiltOnIt int `json:"built_on_it,omitempty"`
+	BuiltOnIt int  `json:"built_on_it,omitempty"`
+	Blocked   bool `json:"blocked,omitempty"` // a block refuses the image
 }
 
 // Part describes a platform or a referrer of an untagged image.

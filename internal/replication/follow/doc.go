@@ -13,6 +13,9 @@
 // registry would not serve after a failover. An operator can resolve or acknowledge each difference
 // (differences.go).
 //
+// The follower refuses what the source blocks, until the source says that it has lifted the block
+// (blocks.go).
+//
 // Each site keeps what the other one uses: the follower reports its pulls to the source (pulls.go),
 // and keeps the untagged images that the source still has (keeper.go).
 //

@@ -52,6 +52,8 @@ type repository struct {
 	searched time.Time // when all images were last checked for new referrers
 	local    string    // the local repository's fingerprint in the last pass; see noteLocalChanges
 	sourceID string    // the source's registry ID when noteSourceID last ran for this repository
+	// blocksCopied is the blocksVersion for which the source has last answered; see copyBlocks.
+	blocksCopied blocksVersion
 	// pullsReported is the time until which the source knows of the pulls here, or zero.
 	pullsReported time.Time
 	// examples holds a sample of the source's tags in this repository. The follower uses it to find
@@ -210,6 +212,7 @@ func (f *Follower) pass(ctx context.Context) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+	differences = append(differences, f.copyBlocks(ctx)...)
 	f.reportPulls(ctx)
 	concurrency := f.concurrency(maxConcurrentRepositories)
 	interrupted := each(ctx, due, concurrency, func(ctx context.Context, r *repository) error {

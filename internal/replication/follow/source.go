@@ -44,6 +44,8 @@ type source struct {
 	probe string
 	// offersDeltas says whether the last listing announced deltas in a known format.
 	offersDeltas bool
+	// denylistVersion is images.Summary.Blocks of the last listing.
+	denylistVersion string
 	// unlistable holds the configured patterns that the last listing has left out, with the causes.
 	unlistable map[string]error
 }
@@ -77,6 +79,7 @@ func (s *source) list(ctx context.Context, follower string, patterns []string) (
 	}
 	s.extended = false
 	s.offersDeltas = false
+	s.denylistVersion = ""
 	s.id = ""
 	list = make([]images.RepositorySummary, len(names))
 	for i, name := range names {
@@ -177,6 +180,7 @@ func (s *source) summary(ctx context.Context, follower string) (list []images.Re
 			return nil, errMalformed
 		}
 		s.id, s.probe = page.Registry, page.Probe
+		s.denylistVersion = page.Blocks
 		s.offersDeltas = slices.Contains(page.DeltaVersions, delta.Version)
 		for _, r := range page.Repositories {
 			r.Via = append(r.Via, page.Registry)

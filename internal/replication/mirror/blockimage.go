@@ -33,16 +33,13 @@ type Blocked struct {
 // BlockImage blocks an image, so that no mirror fetches it again, and then removes the image from
 // the cache. Blocking a tag also blocks the cached image that the tag points to.
 func BlockImage(ctx context.Context, store *images.Store, request BlockRequest) (done Blocked, err error) {
-	image := request.Image
-	if image.Digest != "" {
-		image.Tag = ""
+	block, err := PlanBlock(ctx, store, request.Image)
+	if err != nil {
+		return done, err
 	}
-	block := denylist.Entry{Image: image.String(), Reason: request.Reason, By: request.By}
-	if image.Tag != "" {
-		if block.Digest, err = digestToBlock(ctx, store, image); err != nil {
-			return done, err
-		}
-	}
+	block.Reason = request.Reason
+	block.By = request.By
+	image := images.ImageRef{Repository: block.Repository(), Tag: block.Tag(), Digest: block.Named()}
 	if err := store.Block(ctx, block); err != nil {
 		return done, err
 	}
@@ -79,6 +76,18 @@ func BlockImage(ctx context.Context, store *images.Store, request BlockRequest) 
 	}
 	done.Removed = true
 	return done, nil
+}
+
+// PlanBlock returns the entry that BlockImage adds for an image, without an index's parts.
+func PlanBlock(ctx context.Context, store *images.Store, image images.ImageRef) (block denylist.Entry, err error) {
+	if image.Digest != "" {
+		image.Tag = ""
+	}
+	block.Image = image.String()
+	if image.Tag != "" {
+		block.Digest, err = digestToBlock(ctx, store, image)
+	}
+	return block, err
 }
 
 // digestToBlock returns the digest that the block of a tag includes, or "" if none is known. An

@@ -216,7 +216,7 @@ func RunningProblems(ctx context.Context, cache Prober, l *running.List, list []
 		return nil, nil
 	}
 	return []problem.Problem{runningUnavailable.New("The cache cannot serve running images, so their containers cannot start on another host: "+problem.Examples(unavailable),
-		`Deploy another image and report again. Alternatively, run "mirror unblock IMAGE" if a block is a mistake, or make the upstream registry serve the image again.`)}, nil
+		`Deploy another image and report again. Alternatively, run "mirror unblock IMAGE" or "block rm DIGEST" if a block is a mistake, or make the upstream registry serve the image again.`)}, nil
 }
 
 // probeBudget limits how long one check starts requests to upstream registries. Successes are

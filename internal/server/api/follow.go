@@ -2,9 +2,11 @@ package api
 
 import (
 	"context"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/delta"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 )
 
 // Followable provides the data for the endpoints that follower registries query to find out what
@@ -13,7 +15,11 @@ type Followable interface {
 	Summarize(ctx context.Context, repositories []string, follower string) (images.Summary, error)
 	Inventory(ctx context.Context, repository string) (images.Inventory, error)
 	TagState(ctx context.Context, repository, tag string) (images.TagState, error)
+	BlocksForFollower(ctx context.Context, p denylist.Place, asked []string) (*images.SourceBlocks, error)
 }
+
+// maxAskedEntries limits the entries of the denylist about which one request can ask.
+const maxAskedEntries = 1000
 
 // summaryPageSize is the number of repositories per page in the list of repository fingerprints
 // that is sent to follower registries.
@@ -46,15 +52,19 @@ func (c *call) summary() error {
 }
 
 // inventory sends a follower the tags and referrers of a repository. If the query names a tag, it
-// sends only the state of that tag.
+// sends only the state of that tag. With the parameter "blocks", it sends the repository's blocks.
 func (c *call) inventory() (err error) {
 	if c.isWithheld(c.route.name) {
 		return images.ErrNameUnknown
 	}
 	var response any
-	if c.query.Has("tag") {
+	switch {
+	case c.query.Has("tag"):
 		response, err = c.h.opt.Followable.TagState(c.r.Context(), c.route.name, c.query.Get("tag"))
-	} else {
+	case c.query.Has("blocks"):
+		asked := strings.SplitN(c.query.Get("blocks"), ",", maxAskedEntries)
+		response, err = c.h.opt.Followable.BlocksForFollower(c.r.Context(), denylist.Place{Repository: c.route.name}, asked)
+	default:
 		response, err = c.h.opt.Followable.Inventory(c.r.Context(), c.route.name)
 	}
 	if err != nil {

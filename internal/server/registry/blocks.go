@@ -62,3 +62,13 @@ func (h *Registry) placeOf(repository, tag string) denylist.Place {
 type hiddenTag struct{ error }
 
 func (e hiddenTag) Unwrap() []error { return []error{e.error, images.ErrTagUnknown} }
+
+// followable tells the Store which repositories are cached, where further entries apply.
+type followable struct {
+	*images.Store
+	registry *Registry
+}
+
+func (f followable) BlocksForFollower(ctx context.Context, p denylist.Place, asked []string) (*images.SourceBlocks, error) {
+	return f.Store.BlocksForFollower(ctx, f.registry.placeOf(p.Repository, ""), asked)
+}

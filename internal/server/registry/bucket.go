@@ -90,7 +90,7 @@ func (h *Registry) newBackup(ctx context.Context, b *layout.Bucket) error {
 		History: options.BucketHistory(h.Settings.Config), Tokens: h.Tokens.Save, Exclusive: standalone, Member: h.Storage.Cluster != nil, KeepInPlace: h.Storage.Node == nil,
 		HasPeers: h.hasPeers, Server: !options.ReadOnly(h.Settings.Config), Tasks: h.Records.Tasks(), Logger: h.log,
 		Writes: single.Writes, SetVolatile: single.SetVolatile, HistoryIsDefault: h.Settings.Config.Bucket.History == 0,
-		Marker: exposure.Stored{Settings: h.Settings, Records: h.Storage.Store()}.ReadServed, Settings: h.savedSettings.Load,
+		Marker: exposure.Stored{Settings: h.Settings, Records: h.Storage.Store()}.ReadServed, Settings: h.savedSettings.Load, WithholdImages: h.Images.WithholdImages,
 	})
 	h.Tokens.Withhold(h.Backup.Withholds)
 	if users := h.Logins.Users; users != nil {

@@ -213,7 +213,7 @@ func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger)
 		Withholds:         h.HidesCached,
 		ChallengeWithheld: h.Challenges.counter(s),
 		PullsUnknown:      c.Auth.Token != nil,
-		Followable:        h.Images,
+		Followable:        followable{h.Images, h},
 		Deltas:            c.HTTP.Deltas,
 		CheckUpload:       h.checkUpload,
 		CheckPull:         h.manifestChecks(log),

@@ -32,11 +32,7 @@ func (m *Monitor) runningProblems(ctx context.Context) ([]problem.Problem, error
 	if err != nil {
 		return nil, err
 	}
-	var cache mirror.Prober = m.registry.Mirrors
-	if m.registry.Proxy != nil {
-		cache = m.registry.Proxy
-	}
-	unavailable, err := mirror.RunningProblems(ctx, cache, l, mirrored)
+	unavailable, err := mirror.RunningProblems(ctx, m.cacheProber(), l, mirrored)
 	if err != nil {
 		return nil, err
 	}

@@ -76,6 +76,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the retention rules of teams", Check: m.registry.TeamRetention.Problems, Shared: true, Interval: 30 * time.Second},
 		{Name: "the lengths of lists", Check: m.registry.Images.LengthProblems},
 		{Name: "the running images", Check: m.runningProblems, Shared: true, Interval: time.Minute},
+		{Name: "the blocks of running images", Check: m.newBlockedRunningCheck(), Shared: true, Interval: 5 * time.Second},
 		{Name: "the delayed tags", Check: m.delayProblems, Shared: true, Interval: time.Minute},
 		{Name: "the images that upstream has withdrawn", Check: m.lossNotices, Interval: 5 * time.Second},
 		{Name: "the held tags", Check: m.heldTagNotices, Interval: 5 * time.Second},

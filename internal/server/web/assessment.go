@@ -48,7 +48,8 @@ type Assessment struct {
 	Block        *BlockNotice          `json:"block,omitempty"`        // the block that covers the image
 }
 
-// IsRefused reports whether a block or a pull rule refuses the image to clients that are not exempt.
+// IsRefused reports whether a block or a pull rule refuses the image to clients that are not
+// exempt.
 func (a Assessment) IsRefused() bool {
 	return (a.Block != nil && !a.Block.Partial) || (len(a.Violations) > 0 && a.Violations[0].Refuses())
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/blockadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
@@ -36,6 +38,16 @@ func (h *Handler) blockOperator(r *route.Request) blockadmin.Operator {
 type BlockedImages struct {
 	blockadmin.List
 	Draft string `json:"-"` // the image with which the form of the cache is filled in
+
+	names map[digest.Digest]images.ImageRef
+}
+
+// NameOf returns a name of a blocked image that the viewer may pull, or "".
+func (v *BlockedImages) NameOf(d digest.Digest) string {
+	if name, isKnown := v.names[d]; isKnown {
+		return name.String()
+	}
+	return ""
 }
 
 // blocked lists the blocks. An administrator sees all of them, and any other viewer sees those of
@@ -47,9 +59,24 @@ func (h *Handler) blocked(r *route.Request) (*route.Page, error) {
 	}
 	if !r.Viewer.Admin {
 		list.Images = nil
+		list.Followed = nil
+		list.OnlyCache = true
 		list.Blocked = slices.DeleteFunc(list.Blocked, func(e mirroradmin.BlockEntry) bool { return !r.Viewer.MayPull(e.Repository()) })
 	}
-	return &route.Page{Title: "Blocked images", Section: "blocked", Template: "blocked.html", View: &BlockedImages{*list, r.Query("image")}}, nil
+	for i, e := range list.Blocked {
+		if !maySeeBlocker(r.Viewer, e.Repository()) {
+			list.Blocked[i].By = ""
+		}
+	}
+	v := &BlockedImages{List: *list, Draft: r.Query("image")}
+	if len(list.Images) > 0 && !r.WantsJSON() {
+		var digests []digest.Digest
+		for _, e := range list.Images {
+			digests = append(digests, e.Digest)
+		}
+		v.names, _ = h.opt.Search.Locate(searchContext(r), digests, r.Viewer.MayPull) // The digests suffice.
+	}
+	return &route.Page{Title: "Blocked images", Section: "blocked", Template: "blocked.html", View: v}, nil
 }
 
 func checkBlockChange(r *route.Request, action, name string) error {
@@ -72,6 +99,7 @@ func explainBlockError(err error) error {
 
 func (h *Handler) planBlock(r *route.Request) (*route.Page, error) {
 	request := route.DecodeQuery(r, ops.PlanBlock)
+	request.Image = h.pasted(r, request.Image)
 	if err := checkBlockChange(r, blockadmin.ActionAdd, request.Image); err != nil {
 		return nil, err
 	}
@@ -96,8 +124,7 @@ func (h *Handler) addBlock(r *route.Request, request ops.AddBlockRequest) (*rout
 	if err != nil {
 		return nil, explainBlockError(err)
 	}
-	message := "Blocked " + string(done.Digest) + ". A follower keeps serving its copies, so block the image there too"
-	return confirm(h, r, "blocked", withWarnings(message, done.Problems), done), nil
+	return confirm(h, r, "blocked", withWarnings("Blocked "+string(done.Digest), done.Problems), done), nil
 }
 
 func (h *Handler) removeBlock(r *route.Request, request ops.RemoveBlockRequest) (*route.Reply[*blockadmin.Lifted], error) {
@@ -108,7 +135,11 @@ func (h *Handler) removeBlock(r *route.Request, request ops.RemoveBlockRequest) 
 	if err != nil {
 		return nil, explainBlockError(err)
 	}
-	return confirm(h, r, "blocked", withWarnings("Lifted the block of "+done.Lifted[0].String(), done.Notices), done), nil
+	lifted := request.Image
+	if len(done.Lifted) > 0 {
+		lifted = done.Lifted[0].String()
+	}
+	return confirm(h, r, "blocked", withWarnings("Lifted the block of "+lifted, done.Notices), done), nil
 }
 
 // BlockNotice says why an image is blocked.
@@ -225,4 +256,16 @@ func (h *Handler) blockNotices(r *route.Request) (notices []*BlockNotice) {
 		notices = append(notices, notice)
 	}
 	return notices
+}
+
+// IsBlocked reports whether the page's own image is refused entirely.
+func (f *frame) IsBlocked() bool { return len(f.Blocks) > 0 && !f.Blocks[0].Partial }
+
+// explainEmptied replaces the error for a missing repository if blocks have removed its images.
+func (h *Handler) explainEmptied(ctx context.Context, repository string, err error) error {
+	isOwn := func(e denylist.Entry) bool { return e.IsOfCache() && e.Repository() == repository }
+	if errors.Is(err, images.ErrNameUnknown) && slices.ContainsFunc(h.denylist(ctx).Entries(), isOwn) {
+		return route.NotFound("The cache has no images of this repository. The Blocked images page lists those that it refuses to fetch.")
+	}
+	return err
 }

@@ -51,6 +51,13 @@ func (h *Handler) derived(r *route.Request) (*route.Page, error) {
 			t.Notices.Add("The list omits what is built on %s, because that platform's manifest or configuration is not stored, or cannot be read.", p.Name)
 		}
 	}
+	for i, image := range found.Images {
+		block, err := h.blockOf(r.Context(), imageRef{image.Repository, image.Tag, image.Digest})
+		if err != nil {
+			return nil, err
+		}
+		found.Images[i].Blocked = block != nil
+	}
 	v := &DerivedPage{ShownImage: shownImage(t), Deleted: isDeleted, DerivedImages: *found, Paging: pages(r.URL.Query(), first, found.Count, rows)}
 	if t.Tag != "" {
 		if v.Earlier, err = h.previousImage(r.Context(), t); err != nil {

@@ -73,7 +73,7 @@ func (h *Handler) block(r *route.Request, request ops.BlockRequest) (*route.Repl
 	// Finish the removal even if the client disconnects while the other machines are awaited.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), blockTimeout)
 	defer cancel()
-	done, err := operator.Block(ctx, image, request.Reason)
+	done, err := operator.Block(ctx, image, mirroradmin.BlockOptions{Reason: request.Reason, Yes: request.Yes, DryRun: request.DryRun})
 	if err != nil && done != nil && !errors.As(err, new(mirroradmin.ConflictError)) {
 		h.opt.Logger.Error("cannot remove a blocked image", "image", done.Image, "error", err)
 		return nil, route.NewProblem(http.StatusServiceUnavailable, done.Image+" is blocked, but is not removed yet. Block it again; the registry's log has the reason.")
@@ -82,6 +82,9 @@ func (h *Handler) block(r *route.Request, request ops.BlockRequest) (*route.Repl
 		return nil, explainMirrorError(r, err)
 	}
 	message := "Blocked " + done.Image + "."
+	if request.DryRun {
+		message = "This was only a preview, so " + done.Image + " is not blocked."
+	}
 	if n := len(done.Running); n > 0 {
 		where := done.Running[0]
 		if n > 1 {

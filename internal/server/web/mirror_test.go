@@ -83,7 +83,8 @@ func TestMirrorButtons(t *testing.T) {
 	_, html := s.get("/ui/image/shop/app:1")
 	require.Contains(t, html, `action="/ui/block">`)
 	_, html = s.get("/ui/image/" + mirroredApp + ":1")
-	require.Contains(t, html, `action="/ui/blocked"><input type="hidden" name="image" value="`+image+`">`)
+	require.Contains(t, html, `action="/ui/block"><input type="hidden" name="image" value="`+image+`">`)
+	require.Contains(t, s.expect(http.StatusOK, "/ui/block?image="+image), "block it only in the cache")
 	_, html = s.get("/ui/blocked?image=" + image)
 	require.Contains(t, html, `name="image" value="`+image+`"`)
 
@@ -109,10 +110,13 @@ func TestMirrorButtons(t *testing.T) {
 	served := digest.FromString("served")
 	s = newSite(t, hub{served: served}.configure)
 	block := func(reference string) string {
-		return s.submit("/ui/mirror/block", url.Values{"image": {mirroredApp + reference}})
+		return s.submit("/ui/mirror/block", url.Values{"image": {mirroredApp + reference}, "yes": {"true"}})
 	}
 	warning := mirroredApp + ":1 will now serve " + string(waitingDigest) + " without a delay"
-	require.NotContains(t, block(":2"), warning)
+	require.Contains(t, newAPIClient(t, hub{served: served}.configure).call(400, "/ui/mirror/block", `{"image": "`+mirroredApp+"@"+string(served)+`"}`), warning)
+	html = block(":2")
+	require.NotContains(t, html, warning)
+	require.Contains(t, html, "nothing was cached under the name "+mirroredApp+":2")
 	require.Contains(t, block("@"+string(served)), warning)
 	_, html = s.get("/ui/waiting")
 	require.Contains(t, html, warning)
@@ -162,13 +166,16 @@ func TestOnlyAdministratorsChangeMirrorAndEnvironments(t *testing.T) {
 func TestMirrorListsShowOnlyWhatTheViewerMaySee(t *testing.T) {
 	s := newSite(t, hub{}.configure)
 	for _, image := range []string{mirroredApp + ":2", mirroredApp + "@" + string(waitingDigest), "docker.io/public/app:1"} {
-		require.NoError(t, s.images.Block(t.Context(), denylist.Entry{Image: image}))
+		require.NoError(t, s.images.Block(t.Context(), denylist.Entry{Image: image, By: "root"}))
 	}
-	s.people.viewer = access.Viewer{Name: "bob", May: func(_, repository string) bool { return repository == "docker.io/public/app" }}
+	s.people.viewer = access.Viewer{Name: "bob", May: func(action, repository string) bool {
+		return action == access.Pull && repository == "docker.io/public/app"
+	}}
 	var blocks mirroradmin.BlockList
 	s.view("/ui/blocked", &blocks)
 	require.Len(t, blocks.Blocked, 1)
 	require.Equal(t, "docker.io/public/app:1", blocks.Blocked[0].Image)
+	require.Empty(t, blocks.Blocked[0].By)
 	var waiting WaitingImages
 	s.view("/ui/waiting", &waiting)
 	require.Empty(t, waiting.Images)
@@ -220,4 +227,19 @@ func TestReleaseOutlastsItsRequest(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, done.String(), "as soon as it is downloaded")
 	})
+}
+
+func TestPagesAroundBlockedImages(t *testing.T) {
+	s := newSite(t, hub{}.configure)
+	s.image("shop/app", "ci", amd64, nil, nil, "1")
+	require.Contains(t, s.expect(http.StatusOK, "/ui/image/shop/app:1"), "docker pull")
+	s.submit("/ui/block/add", url.Values{"image": {"shop/app:1"}, "reason": {"a worm"}})
+	html := s.expect(http.StatusOK, "/ui/image/shop/app:1")
+	require.NotContains(t, html, "docker pull")
+	require.NotContains(t, html, "Download")
+	require.Contains(t, s.expect(http.StatusOK, "/ui/blocked"), `href="/ui/used/shop/app:1"`)
+
+	d := s.image(mirroredApp, "", amd64, nil, nil, "1").Digest
+	s.submit("/ui/mirror/block", url.Values{"image": {mirroredApp + "@" + string(d)}})
+	require.Contains(t, s.expect(http.StatusNotFound, "/ui/repository/"+mirroredApp), "The cache has no images of this repository")
 }

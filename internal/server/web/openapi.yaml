@@ -669,7 +669,7 @@ paths:
       summary: List what a registry-wide block would cover
       description: It requires the permission admin, and changes nothing.
       parameters:
-        - {name: image, in: query, required: true, schema: {type: string}, description: "DIGEST, REPOSITORY:TAG, or REPOSITORY@DIGEST."}
+        - {name: image, in: query, required: true, schema: {type: string}, description: "DIGEST, an image ID, REPOSITORY:TAG, or REPOSITORY@DIGEST."}
         - {name: built_on, in: query, schema: {type: string, enum: ["false", "true"]}, description: Include the images that extend the image.}
       responses:
         "200":
@@ -1663,7 +1663,7 @@ components:
       properties:
         image: {type: string, minLength: 1, description: 'DIGEST, REPOSITORY:TAG, or REPOSITORY@DIGEST.'}
         reason: {type: string, maxLength: 200, minLength: 1, description: 'Up to 200 bytes of text, which clients will see.'}
-        built_on: {type: boolean, description: Also block the images that now extend the image.}
+        built_on: {type: boolean, description: Also block the images that extend the image.}
         yes: {type: boolean, description: Block the image even if the plan has concerns.}
       additionalProperties: false
       type: object
@@ -1709,7 +1709,7 @@ components:
         verdict: {type: string, enum: [accepted, refused, undecided, upcoming, reported], description: The status of the first violation. Absent if the repository has no pull rules.}
         violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: The pull rules that the image violates now or will violate soon. It is computed for a client that is not exempt from the rules.}
         environments: {items: {type: string}, type: array, description: The environments in which the image runs.}
-        block: {$ref: '#/components/schemas/BlockNotice', description: The registry-wide block that covers the image.}
+        block: {$ref: '#/components/schemas/BlockNotice', description: The block that covers the image.}
       type: object
       description: Whether an image is signed, vulnerable, refused, and running. The fields mean the same as in TagLine. It is absent in a registry without scans, pull rules, trusted keys, and environments.
     Attached:
@@ -1809,6 +1809,8 @@ components:
       properties:
         image: {type: string, minLength: 1, description: 'REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST.'}
         reason: {type: string, maxLength: 200, minLength: 1, description: Up to 200 bytes of text for clients that ask for the image.}
+        yes: {type: boolean, description: Block the image even if a delayed tag then serves its waiting image at once.}
+        dry_run: {type: boolean, description: Only report the notices and the environments.}
       additionalProperties: false
       type: object
       required: [image]
@@ -1832,6 +1834,8 @@ components:
       properties:
         blocked: {items: {$ref: '#/components/schemas/BlockEntry'}, type: array}
         images: {items: {$ref: '#/components/schemas/RegistryWideBlock'}, type: array, description: 'The registry-wide blocks, newest first; only for administrators.'}
+        followed: {items: {$ref: '#/components/schemas/FollowedEntry'}, type: array, description: The blocks of the sources of followed repositories; only for administrators.}
+        only_cache: {type: boolean, description: 'The user is no administrator, so the list has only the blocks of the cache.'}
       type: object
       required: [blocked]
       description: The page that lists the blocks.
@@ -2241,7 +2245,9 @@ components:
         platforms: {items: {type: string}, type: array, description: All platforms of the tag's index that are built on the base.}
         own_layers: {type: integer}
         pushed: {type: string, format: date-time}
-        base: {$ref: '#/components/schemas/BaseCopy', description: 'The image''s nearest base, as on its page. It is absent if the image extends only its own earlier builds.'}
+        base: {$ref: '#/components/schemas/BaseCopy', description: 'The nearest base of the image that digest names, preferably in the requested repository. It is absent if the image extends only its own earlier builds.'}
+        blocked: {type: boolean, description: A block refuses the image.}
+        bases: {items: {$ref: '#/components/schemas/PlatformBase'}, type: array, description: 'For an index, each distinct nearest base of the platforms, which a partial rebuild can leave.'}
       type: object
       required: [repository, tag, digest, own_layers, pushed]
       description: A tag that leads to an image that extends a base.
@@ -2254,6 +2260,7 @@ components:
         platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array}
         notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
         deleted: {type: boolean, description: 'The image or its tag is deleted, but restorable.'}
+        earlier: {type: string, description: 'The image that the tag named before, if that is stored or restorable.'}
         images: {items: {$ref: '#/components/schemas/DerivedImage'}, type: array, description: Sorted by repository and tag.}
         count: {type: integer, description: The number of tags on all pages.}
         repository_count: {type: integer}
@@ -2345,10 +2352,11 @@ components:
       properties:
         images: {items: {$ref: '#/components/schemas/DueImage'}, type: array}
         count: {type: integer, description: The number of all due images.}
+        rescans: {type: integer, description: The number of images at the end of the list that have had a scan before.}
         repositories: {type: integer, description: The number of repositories that the user may scan.}
         pending_repositories: {type: integer, description: The number of those repositories that are not indexed yet.}
       type: object
-      required: [images, count, repositories, pending_repositories]
+      required: [images, count, rescans, repositories, pending_repositories]
       description: Up to 100 images that need a scan, with the most urgent first.
     Environment:
       properties:
@@ -2585,6 +2593,16 @@ components:
       type: object
       required: [repository, digest, findings]
       description: The findings of one platform image, with the most severe first.
+    FollowedEntry:
+      properties:
+        repository: {type: string}
+        digest: {type: string}
+        source: {type: string, description: The name of the source in the configuration.}
+        reason: {type: string}
+        since: {type: string, format: date-time}
+      type: object
+      required: [repository, digest, source, reason, since]
+      description: A manifest that one repository refuses, because its source blocks it.
     Following:
       properties:
         name: {type: string}
@@ -2752,6 +2770,7 @@ components:
         has_layer: {type: boolean, description: One of the image's layers matches a digest.}
         matches: {items: {$ref: '#/components/schemas/SearchMatch'}, type: array, description: Up to 10 packages and findings.}
         more_matches: {type: boolean}
+        blocked: {type: boolean, description: A block refuses the manifest.}
         pulled: {type: string, format: date-time, description: 'The last pull of the manifest, of one of its platforms, or of an index that lists it, up to a day too early. A refused pull counts too. Absent if no pull was recorded.'}
         environments: {items: {type: string}, type: array, description: The environments in which the manifest runs. Only a viewer with a login gets them.}
       type: object
@@ -2779,6 +2798,7 @@ components:
         bases: {items: {$ref: '#/components/schemas/Base'}, type: array, description: 'The stored images that this image extends and that the user may pull, the nearest first.'}
         base: {$ref: '#/components/schemas/Base', description: The first entry of bases.}
         base_pending: {type: boolean, description: 'Bases may be missing, because the search index is being updated.'}
+        outdated_platforms: {items: {type: string}, type: array, description: The other platforms of the index that have a base with a lost tag.}
         annotations: {items: {$ref: '#/components/schemas/Field'}, type: array, description: 'The annotations of the index and of the image, and the image''s labels.'}
         attached: {items: {$ref: '#/components/schemas/Attached'}, type: array}
         provenance: {$ref: '#/components/schemas/Provenance'}
@@ -2894,6 +2914,7 @@ components:
     LiftedBlocks:
       properties:
         lifted: {items: {$ref: '#/components/schemas/RegistryWideBlock'}, type: array}
+        followed: {items: {$ref: '#/components/schemas/FollowedEntry'}, type: array, description: The blocks of a former source that were lifted in promoted repositories.}
         notices: {items: {type: string}, type: array, description: Says what stays blocked.}
       type: object
       required: [lifted]
@@ -2945,6 +2966,7 @@ components:
         by: {type: string}
         pushed: {type: string, format: date-time, description: 'The last push, by which retention ranks the tag.'}
         only_name: {type: boolean, description: 'The tag is sha256-HEX and keeps the image with that digest, which no other tag or tagged index does.'}
+        blocked: {type: boolean, description: A block refuses the tag or its image.}
       type: object
       required: [name, digest, media_type, size, set]
       description: A tag with its image.
@@ -3059,7 +3081,7 @@ components:
         warning: {type: boolean, description: 'False for a remark: the tag is latest, and the base still has another tag in the repository.'}
       type: object
       required: [repository, tag, from, to, warning]
-      description: A tag that has named a base, and now leads to an image with other layers, which the shown image neither equals nor extends.
+      description: A tag that has named a base, and now leads to an image with other layers, unless the shown image already has those instead of the base's.
     Namespace:
       properties:
         name: {type: string}
@@ -3228,6 +3250,13 @@ components:
       type: object
       required: [name, digest]
       description: An image in an index.
+    PlatformBase:
+      properties:
+        platforms: {items: {type: string}, type: array}
+        base: {$ref: '#/components/schemas/BaseCopy', description: Of the first of these platforms.}
+      type: object
+      required: [platforms]
+      description: The nearest base of some platforms of an index.
     PreviewRetentionRequest:
       properties:
         team: {type: string, minLength: 1}
@@ -3291,7 +3320,7 @@ components:
       description: The rate limit that an upstream has last reported.
     PullVerdict:
       properties:
-        blocked: {type: boolean, description: 'A registry-wide block refuses the image, whatever the rules say.'}
+        blocked: {type: boolean, description: 'A block refuses the image, whatever the rules say.'}
         violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: 'The violations that have begun, or will begin within 14 days.'}
         unscanned: {items: {type: string}, type: array, description: The rules that accept the image only because it has not been scanned.}
         explanation: {items: {type: string}, type: array, description: 'The decision of each rule, in sentences for people.'}
@@ -3752,6 +3781,7 @@ components:
         has_layer: {type: boolean, description: One of the image's layers matches a digest.}
         matches: {items: {$ref: '#/components/schemas/SearchMatch'}, type: array, description: Up to 10 packages and findings.}
         more_matches: {type: boolean}
+        blocked: {type: boolean, description: A block refuses the manifest.}
         pulled: {type: string, format: date-time, description: 'The last pull of the manifest, of one of its platforms, or of an index that lists it, up to a day too early. A refused pull counts too. Absent if no pull was recorded.'}
         environments: {items: {type: string}, type: array, description: The environments in which the manifest runs. Only a viewer with a login gets them.}
         assessment: {$ref: '#/components/schemas/Assessment', description: 'That of the first tag, or else that of the digest.'}
@@ -3909,7 +3939,7 @@ components:
       properties:
         from: {$ref: '#/components/schemas/Layer'}
         to: {$ref: '#/components/schemas/Layer'}
-        change: {type: string, description: 'same, moved, changed, added, or removed.'}
+        change: {type: string, description: 'same, moved (the same layer in another order), changed, added, or removed.'}
       type: object
       required: [change]
       description: A build step of one or both images. A step without a layer has an empty digest.
@@ -3934,7 +3964,7 @@ components:
         verdict: {type: string, enum: [accepted, refused, undecided, upcoming, reported], description: The status of the first violation. Absent if the repository has no pull rules.}
         violations: {items: {$ref: '#/components/schemas/Violation'}, type: array, description: The pull rules that the image violates now or will violate soon. It is computed for a client that is not exempt from the rules.}
         environments: {items: {type: string}, type: array, description: The environments in which the image runs.}
-        block: {$ref: '#/components/schemas/BlockNotice', description: The registry-wide block that covers the image.}
+        block: {$ref: '#/components/schemas/BlockNotice', description: The block that covers the image.}
       type: object
       required: [tag, digest, kind, bytes, set, pushed]
       description: A tag in a list.
@@ -4175,6 +4205,8 @@ components:
         spared: {type: string, description: 'Why a cleanup keeps the image: running, recent, or referrer.'}
         parts: {items: {$ref: '#/components/schemas/UntaggedPart'}, type: array}
         tags: {items: {type: string}, type: array, description: The attached tags that a cleanup deletes with the image.}
+        built_on_it: {type: integer, description: The number of visible tags whose image is built on this one. Only a server counts them.}
+        blocked: {type: boolean, description: A block refuses the image.}
       type: object
       required: [digest, media_type, bytes, pushed]
       description: A manifest that has no tag, and is not a part of another.
@@ -4192,6 +4224,7 @@ components:
         previous: {type: string, description: The query string of the previous page.}
         next: {type: string, description: The query string of the next page.}
         may_delete: {type: boolean}
+        bases_pending: {type: boolean, description: 'Built_on_it may be too low, because the search index is being updated.'}
       type: object
       required: [repository, images, total, deletable, cleanup, page, pages, may_delete]
       description: A page of a repository's untagged images, newest first.
@@ -4223,6 +4256,7 @@ components:
         deleted: {type: boolean, description: 'The manifest is deleted, but restorable.'}
         build_cache: {type: boolean}
         environments: {items: {type: string}, type: array, description: The environments that run it.}
+        blocked: {type: boolean, description: A block refuses the manifest.}
       type: object
       required: [repository, digest]
       description: A manifest in one repository.
@@ -4234,8 +4268,9 @@ components:
         earlier: {items: {type: string}, type: array, description: 'The other images in the tag''s history, newest first.'}
         unsearched: {items: {type: string}, type: array, description: 'The repositories that are not indexed yet, or cannot be read completely. Their images and the pulls of those images may be missing.'}
         notices: {items: {type: string}, type: array}
-        copies: {items: {$ref: '#/components/schemas/UsedImage'}, type: array, description: 'The image and its platforms in every repository, and the images with the same configuration.'}
+        copies: {items: {$ref: '#/components/schemas/UsedImage'}, type: array, description: 'The image and its platforms in every repository, and their converted or relabeled copies.'}
         descendants: {items: {$ref: '#/components/schemas/UsedImage'}, type: array, description: The images that extend a copy.}
+        variants: {items: {$ref: '#/components/schemas/UsedImage'}, type: array, description: 'The images with the layers and build commands of a copy, but with other settings.'}
         environments: {items: {type: string}, type: array, description: The environments that run a copy or a descendant. Only a user with a login gets them.}
         pullers: {items: {$ref: '#/components/schemas/Puller'}, type: array, description: 'The clients that have pulled a copy or a descendant in the last 30 days, the most recent first.'}
         coverage: {$ref: '#/components/schemas/Coverage', description: Absent if the user may not see who has pulled any of these images.}

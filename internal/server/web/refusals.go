@@ -109,8 +109,9 @@ func (h *Handler) violations(ctx context.Context, image imageRef) ([]pullrules.V
 
 // platformPasses reports whether clients can pull the selected platform of a refused index.
 func (h *Handler) platformPasses(ctx context.Context, t *inspect.Target, index Assessment) (bool, error) {
-	blocksIndex := func(v pullrules.Violation) bool { return v.Refuses() && !v.ByPlatform }
-	if !index.IsRefused() || slices.ContainsFunc(index.Violations, blocksIndex) || !t.ImageWasRead() {
+	refusesIndex := func(v pullrules.Violation) bool { return v.Refuses() && !v.ByPlatform }
+	isBlocked := index.Block != nil && !index.Block.Partial
+	if isBlocked || !index.IsRefused() || slices.ContainsFunc(index.Violations, refusesIndex) || !t.ImageWasRead() {
 		return false, nil
 	}
 	violations, err := h.violations(ctx, imageRef{repository: t.Repository, digest: t.Shown})

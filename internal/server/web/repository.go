@@ -144,7 +144,7 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 	v.Order = requestedOrder(r, "pushed", "version")
 	tags, err := h.opt.Images.TagList(r.Context(), name)
 	if err != nil {
-		return nil, err
+		return nil, h.explainEmptied(r.Context(), name, err)
 	}
 	signatures := signatureTags(tags)
 	if tags, err = h.shownTags(r.Context(), name, tags); err != nil {

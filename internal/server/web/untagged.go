@@ -98,6 +98,9 @@ func (h *Handler) readUntagged(r *route.Request, repository string) (*UntaggedPa
 		return nil, err
 	}
 	v.Images = l.Images[min(from, len(l.Images)):min(from+rows, len(l.Images))]
+	if err := h.operator(r).MarkBlocked(r.Context(), repository, v.Images); err != nil {
+		return nil, err
+	}
 	v.MayDelete = r.Viewer.MayDelete(repository) && l.Refused == ""
 	if r.Viewer.IsVisitor() && !v.MayDelete {
 		v.omitPreview()

@@ -36,9 +36,11 @@ type TracedImage struct {
 // sorted by repository, and include untagged images, restorable ones, and build caches.
 type UsedPage struct {
 	TracedImage
-	// The image and its platforms in every repository, and the images with the same configuration.
+	// The image and its platforms in every repository, and their converted or relabeled copies.
 	Copies      []search.UsedImage `json:"copies"`
 	Descendants []search.UsedImage `json:"descendants"` // the images that extend a copy
+	// The images with the layers and build commands of a copy, but with other settings.
+	Variants []search.UsedImage `json:"variants,omitempty"`
 	// The environments that run a copy or a descendant. Only a user with a login gets them.
 	Environments []string `json:"environments,omitempty"`
 	// The clients that have pulled a copy or a descendant in the last 30 days, the most recent
@@ -46,6 +48,13 @@ type UsedPage struct {
 	Pullers []auditsearch.Puller `json:"pullers,omitempty"`
 	// Absent if the user may not see who has pulled any of these images.
 	Coverage *auditsearch.Coverage `json:"coverage,omitempty"`
+}
+
+// ServesRelatives reports whether a block covers the image, but misses a copy or a descendant.
+func (v *UsedPage) ServesRelatives() bool {
+	isOwn := func(image search.UsedImage) bool { return image.Digest == v.Digest && image.Blocked }
+	isServed := func(image search.UsedImage) bool { return !image.Blocked && !image.Deleted }
+	return slices.ContainsFunc(v.Copies, isOwn) && slices.ContainsFunc(slices.Concat(v.Copies, v.Descendants), isServed)
 }
 
 func (h *Handler) used(r *route.Request) (*route.Page, error) {
@@ -62,7 +71,15 @@ func (h *Handler) used(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 	v := &UsedPage{TracedImage: image, Copies: pullable(r, uses.Copies), Descendants: pullable(r, uses.Descendants)}
+	v.Variants = pullable(r, uses.Variants)
 	a.noteHiddenRunning(&v.Notices)
+	for _, p := range uses.Untraced {
+		if r.Viewer.MayPull(p.Repository) && isCached(h.opt.Mirror.Cache, p.Repository) {
+			v.Notices.Add(`The platform %s is not traced, because the cache lacks it. "mirror pull %s@%s" fetches it.`, p.Platform, p.Repository, p.Digest)
+		} else if r.Viewer.MayPull(p.Repository) {
+			v.Notices.Add("The platform %s is not traced, because it is not stored.", p.Platform)
+		}
+	}
 	for _, image := range slices.Concat(v.Copies, v.Descendants) {
 		v.Environments = append(v.Environments, image.Environments...)
 	}

@@ -69,8 +69,8 @@ func (c *Checker) UnscannedProblems(ctx context.Context, grace time.Duration) (l
 	return list, nil
 }
 
-// StuckPullProblems reports pulls that have been failing for the period grace, although the rules are
-// probably not meant to stop them. See Checker.Record.
+// StuckPullProblems reports pulls that have been failing for the period grace, although the rules
+// are probably not meant to stop them. See Checker.Record.
 func (c *Checker) StuckPullProblems(ctx context.Context, grace time.Duration) (list []problem.Problem, err error) {
 	stuck, err := c.stillStuck(ctx, grace)
 	byStatus := make(map[Status][]string)

@@ -37,9 +37,11 @@ type DerivedImage struct {
 	Platforms []string  `json:"platforms,omitempty"`
 	OwnLayers int       `json:"own_layers"`
 	Pushed    time.Time `json:"pushed"`
-	// The nearest base of the image that digest names, preferably in the requested repository. It is
-	// absent if the image extends only its own earlier builds.
+	// The nearest base of the image that digest names, preferably in the requested repository. It
+	// is absent if the image extends only its own earlier builds.
 	Base *BaseCopy `json:"base,omitempty"`
+	// A block refuses the image.
+	Blocked bool `json:"blocked,omitempty"`
 	// For an index, each distinct nearest base of the platforms, which a partial rebuild can leave.
 	Bases []PlatformBase `json:"bases,omitempty"`
 }

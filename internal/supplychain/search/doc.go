@@ -1,7 +1,7 @@
 // Package search finds images by name, tag, digest, package, or vulnerability. It also summarizes
 // all vulnerabilities, and finds the images that are due for a scan. Finally, it finds an image's
 // bases, which are the stored images that it extends (see lineage.extends), and the images that are
-// derived from it. Images with the same configuration digest are copies of each other.
+// derived from it, or are its copies (see Uses).
 //
 // Each process keeps its own search index in memory, so there is no stored format. The index is
 // empty until the first query, and no work is done between queries. Every query starts an update,

@@ -113,9 +113,9 @@ func (x *Index) readUnindexed(ctx context.Context, repository string, d digest.D
 		return nil, err
 	}
 	doc := stored.Document()
-	m := &manifest{digest: d, content: content{isImage: scans.Scannable(doc), children: childrenOf(doc)}}
+	m := &manifest{digest: d, content: content{isImage: scans.Scannable(doc), config: configKey(doc), children: childrenOf(doc)}}
 	if m.isImage {
-		m.config = keyOf(doc.Config.Digest)
+		m.layers = layerKeys(doc)
 		blob, err := x.images.BlobEvenIfDeleted(ctx, repository, doc.Config.Digest)
 		if err == nil {
 			m.lineage, err = readLineage(ctx, blob)

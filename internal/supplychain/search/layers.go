@@ -16,10 +16,8 @@ import (
 
 // These constants limit the work for one image. Container runtimes support far fewer layers.
 const (
-	maxLayers        = 1000
-	maxSteps         = 1000
-	maxConfigBytes   = 4 << 20
-	maxConfigEntries = 20_000
+	maxLayers = 1000
+	maxSteps  = 1000
 )
 
 // digestKey holds the first 16 digits of a digest, which suffice to tell stored content apart.
@@ -56,13 +54,17 @@ func (c *content) hasLayer(prefixes []layerPrefix) bool {
 	})
 }
 
+func layerKeys(doc *db.Document) []digestKey {
+	keys := make([]digestKey, min(len(doc.Layers), maxLayers))
+	for i := range keys {
+		keys[i] = keyOf(doc.Layers[i].Digest)
+	}
+	return keys
+}
+
 // readLayers indexes the layers of a container image.
 func (u *update) readLayers(ctx context.Context, repository string, doc *db.Document, c *content) (err error) {
-	c.layers = make([]digestKey, min(len(doc.Layers), maxLayers))
-	for i := range c.layers {
-		c.layers[i] = keyOf(doc.Layers[i].Digest)
-	}
-	c.config = keyOf(doc.Config.Digest)
+	c.layers = layerKeys(doc)
 	blob, err := u.images.Blob(ctx, repository, doc.Config.Digest)
 	if err == nil {
 		c.lineage, err = readLineage(ctx, blob)

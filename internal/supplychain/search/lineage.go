@@ -5,16 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"io"
 	"iter"
-	"slices"
 	"unique"
 
-	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 )
 
 // chain holds a hash of each prefix of a list, so that one comparison tests a whole prefix.
@@ -51,34 +48,37 @@ type lineage struct {
 	// top is layers.last(), or 0 if all layers are empty, which unrelated images have in common.
 	top      uint64
 	platform unique.Handle[string] // see images.PlatformKey
+	// fingerprint abbreviates denylist.Build.CopyFingerprint. It is 0 if top is.
+	fingerprint digestKey
 	// isTooLarge means that the other fields are unknown.
 	isTooLarge bool
 }
 
-// emptyLayers are the diff_ids of an archive without entries: no bytes, the end marker, and the end
-// marker with GNU tar's padding.
-var emptyLayers = []digest.Digest{
-	"sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",
-	"sha256:5f70bf18a086007016e948b04aed3b82103a36bea41755b6cddfaf10ace3c6ef",
-	"sha256:84ff92691f909a05b224e1c56abb4864f01b4f8e3c854e4bb4c7baf1d3f6d652",
-}
-
+// lineageOf returns a lineage whose fingerprint ignores the settings.
 func lineageOf(config *v1.Image) lineage {
-	diffIDs := config.RootFS.DiffIDs
-	if len(diffIDs) > maxLayers {
+	if len(config.RootFS.DiffIDs) > maxLayers {
 		return lineage{isTooLarge: true}
 	}
-	l := lineage{layers: make(chain, 0, len(diffIDs)), steps: make(chain, 0, min(len(config.History), maxSteps))}
-	for _, id := range diffIDs {
+	b := &denylist.Build{Platform: images.PlatformKey(&config.Platform), DiffIDs: config.RootFS.DiffIDs}
+	for _, step := range config.History {
+		b.Commands = append(b.Commands, step.CreatedBy)
+	}
+	return lineageOfBuild(b)
+}
+
+func lineageOfBuild(b *denylist.Build) lineage {
+	l := lineage{layers: make(chain, 0, len(b.DiffIDs)), steps: make(chain, 0, min(len(b.Commands), maxSteps))}
+	for _, id := range b.DiffIDs {
 		l.layers = l.layers.with(string(id))
 	}
-	for _, step := range config.History[:cap(l.steps)] {
-		l.steps = l.steps.with(step.CreatedBy)
+	for _, command := range b.Commands[:cap(l.steps)] {
+		l.steps = l.steps.with(command)
 	}
-	if slices.ContainsFunc(diffIDs, func(id digest.Digest) bool { return !slices.Contains(emptyLayers, id) }) {
+	if b.HasFiles() {
 		l.top = l.layers.last()
+		l.fingerprint = keyOf(b.CopyFingerprint())
 	}
-	l.platform = unique.Make(fmt.Sprintf("%.100s", images.PlatformKey(&config.Platform)))
+	l.platform = unique.Make(fmt.Sprintf("%.100s", b.Platform))
 	return l
 }
 
@@ -118,30 +118,14 @@ func (l *lineage) equals(other *lineage) bool {
 	return l.top == other.top && hasSameSteps
 }
 
-// readLineage returns the zero lineage for a configuration that is invalid.
+// readLineage returns a lineage without layers for a configuration that is invalid.
 func readLineage(ctx context.Context, blob *images.Blob) (lineage, error) {
-	if blob.Size > maxConfigBytes {
+	b, err := images.ReadBuild(ctx, blob)
+	if errors.Is(err, images.ErrConfigTooLarge) {
 		return lineage{isTooLarge: true}, nil
 	}
-	r := blob.Reader(ctx, 0, -1)
-	text, err := io.ReadAll(r)
-	if err := errors.Join(err, r.Close()); err != nil {
+	if err != nil {
 		return lineage{}, err
 	}
-	// Unlike v1.Image, this type tolerates malformed times and settings.
-	var config struct {
-		v1.Platform
-		RootFS  v1.RootFS `json:"rootfs"`
-		History []struct {
-			CreatedBy string `json:"created_by"`
-		} `json:"history"`
-	}
-	if err := jsonlimit.Unmarshal(text, &config, maxConfigEntries); err != nil {
-		return lineage{isTooLarge: errors.Is(err, jsonlimit.ErrTooManyValues)}, nil
-	}
-	image := &v1.Image{Platform: config.Platform, RootFS: config.RootFS}
-	for _, step := range config.History {
-		image.History = append(image.History, v1.History{CreatedBy: step.CreatedBy})
-	}
-	return lineageOf(image), nil
+	return lineageOfBuild(b), nil
 }

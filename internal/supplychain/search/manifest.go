@@ -46,7 +46,7 @@ type content struct {
 	// lacks a blob until a client pulls it.
 	retry    bool
 	layers   []digestKey
-	config   digestKey // the digest of an image's configuration, which all of its copies share
+	config   digestKey // the digest of the configuration; 0 for an index
 	lineage  lineage
 	children []child
 	sbom     *attachedSBOM // nil unless the manifest contains an SBOM
@@ -127,13 +127,20 @@ func (u *update) readContent(ctx context.Context, repository string, d digest.Di
 		return c, err
 	}
 	doc := m.Document()
-	c = content{pushed: format.Timestamp(m.Pushed.UnixNano()), isImage: scans.Scannable(doc), children: childrenOf(doc)}
+	c = content{pushed: format.Timestamp(m.Pushed.UnixNano()), isImage: scans.Scannable(doc), config: configKey(doc), children: childrenOf(doc)}
 	if c.isImage {
 		if err := u.readLayers(ctx, repository, doc, &c); err != nil {
 			return c, err
 		}
 	}
 	return c, u.readSBOMs(ctx, repository, doc, &c)
+}
+
+func configKey(doc *db.Document) digestKey {
+	if doc.Config == nil {
+		return 0
+	}
+	return keyOf(doc.Config.Digest)
 }
 
 func childrenOf(doc *db.Document) (children []child) {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
@@ -40,6 +41,7 @@ type Hit struct {
 	HasLayer    bool          `json:"has_layer,omitempty"` // one of the image's layers matches a digest
 	Matches     []Match       `json:"matches,omitempty"`   // up to 10 packages and findings
 	MoreMatches bool          `json:"more_matches,omitempty"`
+	Blocked     bool          `json:"blocked,omitempty"` // a block refuses the manifest
 	// The last pull of the manifest, of one of its platforms, or of an index that lists it, up to a
 	// day too early. A refused pull counts too. Absent if no pull was recorded.
 	Pulled time.Time `json:"pulled,omitzero"`
@@ -212,6 +214,9 @@ func (x *Index) verify(ctx context.Context, q *Query, f found) (Hit, error) {
 	if f.byTagOnly && (len(hit.Tags) == 0 || !q.matchesTag(repository, hit.Tags[0])) {
 		return Hit{}, nil
 	}
+	place := denylist.Place{Repository: repository, IsCached: x.opt.Mirrored(repository)}
+	block, _ := x.images.Covering(ctx, x.images.Denylist(ctx), place, m.digest) // A damaged image stays a hit.
+	hit.Blocked = block != nil
 	return hit, nil
 }
 

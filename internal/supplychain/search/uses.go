@@ -7,7 +7,9 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
@@ -15,9 +17,16 @@ import (
 // Uses says where an image went. Its lists are sorted by repository and digest, and include
 // untagged images, restorable ones, and build caches.
 type Uses struct {
-	// Copies holds the manifest and its platforms in every repository, and the runnable images with
-	// the same configurations. It is empty if no visible repository has the manifest.
+	// Copies holds the manifest and its platforms in every repository, the manifests with the same
+	// configurations if these identify images, and the images with the same fingerprints (see
+	// package denylist). It is empty if no visible repository has the manifest.
 	Copies []UsedImage
+	// Supposed holds the copies that have other layers, and share only a configuration that cannot
+	// be read. They may be unrelated artifacts.
+	Supposed []UsedImage
+	// Variants holds the images with the layers and commands of a copy, but with other settings.
+	// Either may have been made from the other.
+	Variants []UsedImage
 	// Descendants holds the images that extend a copy.
 	Descendants []UsedImage
 	// Similar holds the other images that begin with all layers of a copy.
@@ -27,6 +36,11 @@ type Uses struct {
 	Unread []UsedImage
 	// Platforms holds the manifests that an index lists, even if they are not stored.
 	Platforms []digest.Digest
+	// Untraced holds those of the platforms that no repository has. Their copies and descendants
+	// are unknown.
+	Untraced []UntracedPlatform
+	// IsArtifactConfig means that the digest is that of a configuration which identifies no image.
+	IsArtifactConfig bool
 	// Environments run a copy or a descendant.
 	Environments []string
 	// Unsearched names the repositories that are not indexed yet, or cannot be read completely.
@@ -47,6 +61,18 @@ type UsedImage struct {
 	Deleted      bool           `json:"deleted,omitempty"` // the manifest is deleted, but restorable
 	BuildCache   bool           `json:"build_cache,omitempty"`
 	Environments []string       `json:"environments,omitempty"` // the environments that run it
+	Blocked      bool           `json:"blocked,omitempty"`      // a block refuses the manifest
+
+	Identity denylist.Identity `json:"-"` // what a block can match
+	// IsIdentifiedByConfig means that every manifest with the same Config is a copy.
+	IsIdentifiedByConfig bool `json:"-"`
+}
+
+// UntracedPlatform is a platform of an index whose manifest is not stored.
+type UntracedPlatform struct {
+	Repository string // of the index
+	Digest     digest.Digest
+	Platform   string
 }
 
 // ListingIndex describes an index that lists an image, directly or through another index.
@@ -57,8 +83,9 @@ type ListingIndex struct {
 	Deleted   bool            `json:"deleted,omitempty"` // the index is deleted, but restorable
 }
 
-// Uses finds the copies and descendants of a live or restorable manifest in the repositories for
-// which visible returns true. Other repositories have no effect on the result. runs may be nil.
+// Uses finds the copies and descendants of a live or restorable manifest, or of the images with the
+// image ID d, in the repositories for which visible returns true. Other repositories have no effect
+// on the result. runs may be nil.
 func (x *Index) Uses(ctx context.Context, d digest.Digest, visible func(repository string) bool, runs *running.List) (*Uses, error) {
 	catalog, err := x.records.List(ctx, db.CatalogList)
 	if err != nil {
@@ -69,7 +96,7 @@ func (x *Index) Uses(ctx context.Context, d digest.Digest, visible func(reposito
 		return nil, err
 	}
 	s := subjectOf(d, all)
-	uses := &Uses{Platforms: s.platforms, IsCatalogDamaged: catalog.Damaged()}
+	uses := &Uses{Platforms: s.platforms, Untraced: s.untraced, IsArtifactConfig: s.isArtifactConfig, IsCatalogDamaged: catalog.Damaged()}
 	for _, in := range all {
 		if err := x.addUses(ctx, uses, s, in, runs); err != nil {
 			x.images.Logger().Warn("cannot search a repository for the uses of an image", "repository", in.name, "error", err)
@@ -94,66 +121,6 @@ func sortedSet(list []string) []string {
 	return slices.Compact(list)
 }
 
-// subject holds what identifies the copies and descendants of a manifest.
-type subject struct {
-	platforms []digest.Digest
-	digests   map[digest.Digest]bool // the manifest and its platforms
-	// configs holds the configurations of the runnable ones. A value is false if no copy's
-	// configuration is stored.
-	configs map[digestKey]bool
-	bases   []*lineage
-}
-
-func subjectOf(d digest.Digest, all []*inventory) *subject {
-	s := &subject{digests: map[digest.Digest]bool{d: true}, configs: make(map[digestKey]bool)}
-	for queue := []digest.Digest{d}; len(queue) > 0; queue = queue[1:] {
-		for _, in := range all {
-			m := in.manifest(queue[0])
-			if m == nil {
-				continue
-			}
-			if m.isImage {
-				s.configs[m.config] = false
-			}
-			for _, platform := range m.platforms() {
-				if !s.digests[platform] {
-					s.digests[platform] = true
-					s.platforms = append(s.platforms, platform)
-					queue = append(queue, platform)
-				}
-			}
-		}
-	}
-	for _, in := range all {
-		for _, m := range in.manifests {
-			if isRead, isCopy := s.configs[m.config]; isCopy && !isRead && m.isImage && m.hasLineage() {
-				s.configs[m.config] = true
-				s.bases = append(s.bases, &m.lineage)
-			}
-		}
-	}
-	return s
-}
-
-// listsFor returns the lists in which a manifest belongs.
-func (s *subject) listsFor(uses *Uses, m *manifest, isDeleted bool) []*[]UsedImage {
-	isRead, hasConfig := s.configs[m.config]
-	hasLayersOf := func(base *lineage) bool { return base.top != 0 && m.lineage.layers.hasPrefix(base.layers) }
-	switch {
-	case m.isImage && hasConfig && !isRead:
-		return []*[]UsedImage{&uses.Copies, &uses.Unread}
-	case s.digests[m.digest], m.isImage && hasConfig:
-		return []*[]UsedImage{&uses.Copies}
-	case m.baseAmong(s.bases) != nil:
-		return []*[]UsedImage{&uses.Descendants}
-	case slices.ContainsFunc(s.bases, hasLayersOf):
-		return []*[]UsedImage{&uses.Similar}
-	case m.isImage && !m.hasLineage() && !isDeleted && len(s.bases) > 0:
-		return []*[]UsedImage{&uses.Unread}
-	}
-	return nil
-}
-
 // addUses adds the images of one repository. After an error, some lack their details.
 func (x *Index) addUses(ctx context.Context, uses *Uses, s *subject, in *inventory, runs *running.List) error {
 	var matches []*manifest
@@ -174,7 +141,7 @@ func (x *Index) addUses(ctx context.Context, uses *Uses, s *subject, in *invento
 	})
 	configs := make([]digest.Digest, len(matches))
 	for i, m := range matches {
-		if m.isImage {
+		if m.config != 0 {
 			g.Go(func() (err error) {
 				configs[i], err = x.configOf(ctx, in.name, m.digest)
 				return err
@@ -183,9 +150,15 @@ func (x *Index) addUses(ctx context.Context, uses *Uses, s *subject, in *invento
 	}
 	err := g.Wait()
 	parents := in.parents()
+	blocks := x.images.Denylist(ctx)
 	for i, m := range matches {
 		image := in.describe(m, parents)
-		image.Config = configs[i]
+		image.Identity = denylist.Identity{Digests: []digest.Digest{m.digest}, Config: configs[i], Platforms: m.platforms()}
+		if m.isImage {
+			image.Config = configs[i]
+			image.IsIdentifiedByConfig = s.configs[m.config] || len(m.lineage.layers) > 0
+		}
+		image.Blocked = blocks.Of(denylist.Place{Repository: in.name, IsCached: x.opt.Mirrored(in.name)}, image.Identity) != nil
 		image.Environments = environments[m.digest]
 		for _, list := range s.listsFor(uses, m, image.Deleted) {
 			*list = append(*list, image)
@@ -235,13 +208,38 @@ func (m *manifest) tagNames() (names []string) {
 	return names
 }
 
-// platforms returns the children of an index, except for BuildKit's attestations. It also checks
-// their platform, because runtimes ignore the annotation.
+// isPlatform reports whether a child is not one of BuildKit's attestations. It also checks the
+// platform, because runtimes ignore the annotation.
+func (c child) isPlatform() bool { return c.subject == "" || c.platform != "unknown/unknown" }
+
 func (m *manifest) platforms() (list []digest.Digest) {
 	for _, c := range m.children {
-		if c.subject == "" || c.platform != "unknown/unknown" {
+		if c.isPlatform() {
 			list = append(list, c.digest)
 		}
 	}
 	return list
+}
+
+// Locate returns a name for each of the manifests that a visible repository has. It is
+// REPOSITORY:TAG if possible, and otherwise REPOSITORY@DIGEST.
+func (x *Index) Locate(ctx context.Context, digests []digest.Digest, visible func(repository string) bool) (map[digest.Digest]images.ImageRef, error) {
+	v, err := x.view(ctx, visible)
+	if err != nil {
+		return nil, err
+	}
+	names := make(map[digest.Digest]images.ImageRef)
+	for _, r := range v.repositories {
+		for _, d := range digests {
+			m := r.find(d)
+			switch {
+			case m == nil || names[d].Tag != "":
+			case len(m.tags) > 0:
+				names[d] = images.ImageRef{Repository: r.name, Tag: m.tags[0].name}
+			default:
+				names[d] = images.ImageRef{Repository: r.name, Digest: d}
+			}
+		}
+	}
+	return names, nil
 }
