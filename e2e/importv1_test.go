@@ -115,11 +115,13 @@ func TestImportV1(t *testing.T) {
 	require.NoError(t, o.store.Put(ctx, "images/"+cut.ID()+"/layer", layer[:len(layer)/2]))
 
 	p := serve(t, "--config", o.config)
-	planned, err := importV1(t, "--config", o.config, "--dry-run")
+	_, err := importV1(t, "--config", o.config, "--dry-run")
+	require.ErrorContains(t, err, "3 of 10 tags cannot be imported", "the private repository needs --yes")
+	planned, err := importV1(t, "--config", o.config, "--dry-run", "--yes")
 	require.ErrorContains(t, err, "2 of 10 tags cannot be imported", "a dry run finds the errors that do not require reading layers")
 	require.Equal(t, 8, planned.Count(importv1.Planned))
 
-	r, err := importV1(t, "--config", o.config)
+	r, err := importV1(t, "--config", o.config, "--yes")
 	require.ErrorContains(t, err, "4 of 10 tags cannot be imported")
 	require.Equal(t, 6, r.Count(importv1.Imported))
 	for _, tag := range r.Tags {
