@@ -15,8 +15,8 @@ const (
 	// maxListAge is short because a new list may begin with images that were just pushed, and a
 	// pull rule may block these images until they are scanned.
 	maxListAge = 30 * time.Second
-	// listCostFactor limits the time that the registry spends on lists to one twentieth. Within that
-	// limit, each job gets a new list, whose first image no other scanner has just been given.
+	// listCostFactor limits the time that the registry spends on lists to one twentieth. Within
+	// that limit, each job gets a new list, whose first image no other scanner has just been given.
 	listCostFactor = 20
 	// maxIncompleteLists limits the wait for the registry's search index. While that index is
 	// incomplete, an empty list does not mean that no image is due. Each request waits up to 10

@@ -160,8 +160,8 @@ func runTrivy(ctx context.Context, r *run, statements []byte) (_ *scan.Report, s
 	return report, suppressed, nil
 }
 
-// includeJava overrides the settings with which Trivy would ignore the probe's JAR file. Trivy takes
-// an empty variable for an unset one, so the patterns name a file that the probe lacks.
+// includeJava overrides the settings with which Trivy would ignore the probe's JAR file. Trivy
+// takes an empty variable for an unset one, so the patterns name a file that the probe lacks.
 var includeJava = []string{"TRIVY_PKG_TYPES=library", "TRIVY_PKG_RELATIONSHIPS=", "TRIVY_SKIP_DIRS=/none", "TRIVY_SKIP_FILES=/none"}
 
 // noJavaError is Trivy's failure on a JAR file if it has no Java database, or cannot download one.

@@ -19,7 +19,7 @@ type CheckOptions struct {
 	// Unique reports whether a path is never reused after its deletion. By default, any path may be
 	// reused.
 	Unique func(path string) bool
-	// Derive, if not nil, returns the content of a file whose path determines it, and otherwise nil.
+	// Derive, if not nil, returns the content of a file whose path determines it, or else nil.
 	Derive func(ctx context.Context, path string) ([]byte, error)
 }
 

@@ -251,8 +251,8 @@ func (r *rebuild) repair(ctx context.Context, j *damagedJournal) check.Finding {
 		if err != nil && !errors.Is(err, ErrIncomplete) {
 			return err
 		}
-		// The UP entry names the journal. The FENCE stands for any that was lost, and makes the next
-		// writer link the directory again.
+		// The UP entry names the journal. The FENCE stands for any that was lost, and makes the
+		// next writer link the directory again.
 		up := format.UpEntry(j.path, max(state.Up, 1))
 		fence := format.LogEntry{Type: format.EntryFence, Timestamp: max(up.Timestamp, r.fs.clock.Next())}
 		entries := fence.Append(up.Append(state.Lacks(&j.restored)))

@@ -227,8 +227,8 @@ func (w *Writer) send() error {
 	return nil
 }
 
-// coverNextChunk logs a send intent if the next chunk needs one, so that the trash removes the chunk
-// after a crash.
+// coverNextChunk logs a send intent if the next chunk needs one, so that the trash removes the
+// chunk after a crash.
 func (w *Writer) coverNextChunk() (err error) {
 	if w.sent.Chunks() < w.covered {
 		return nil

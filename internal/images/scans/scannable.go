@@ -36,8 +36,8 @@ func Scannable(doc *db.Document) bool {
 	return len(doc.Layers) == 0 || slices.ContainsFunc(doc.Layers, func(layer v1.Descriptor) bool { return !isArtifact(layer) })
 }
 
-// IsEROFS reports whether a layer is an EROFS file system, by containerd's test. Such a layer begins
-// with zeros, so a reader of tar archives takes it for an empty one.
+// IsEROFS reports whether a layer is an EROFS file system, by containerd's test. Such a layer
+// begins with zeros, so a reader of tar archives takes it for an empty one.
 func IsEROFS(layer v1.Descriptor) bool {
 	return strings.HasPrefix(layer.MediaType, "application/vnd.erofs.layer")
 }

@@ -158,8 +158,8 @@ func isReadBack(r *http.Request, p api.Pull) bool {
 	return isOwn && p.Tag == "" && slices.Equal(r.Header.Values("Accept"), []string{m.MediaType})
 }
 
-// pullRefusal returns the error that a client gets when a pull rule refuses its pull. If the verdict
-// may still change, the error is a 503, so that the client retries.
+// pullRefusal returns the error that a client gets when a pull rule refuses its pull. If the
+// verdict may still change, the error is a 503, so that the client retries.
 func pullRefusal(ctx context.Context, v pullrules.Violation) error {
 	// If this cluster member has no quorum, the rule was checked against local data that may be out
 	// of date. Another member may have the signature that the rule requires, so let the client

@@ -16,7 +16,8 @@ import (
 const (
 	// maxStop is the longest stop after which stored events are still sent.
 	maxStop = time.Hour
-	// maxConcurrentReads is how many repositories a start reads at once. A queue can name thousands.
+	// maxConcurrentReads is how many repositories a start reads at once. A queue can name
+	// thousands.
 	maxConcurrentReads = 16
 )
 
