@@ -93,6 +93,41 @@ var guards = []guard{
 		withConsent("undelete --config CONFIG app:stable", "@OLD"),
 		{attempt: "JSON /ui/commands/undelete?image=app:stable"},
 	}},
+	{"a new file from init takes a backup over", otherSetup, stageNewSetup, []guardEntry{
+		{attempt: "serve --config SECOND"},
+		{attempt: "serve --config SECOND --restore"},
+		{attempt: "check-config --connect SECOND"},
+		{claimBackup + " --config SECOND", claimBackup + " --config EDITED"},
+		{"bucket claim --config DRILL", "bucket claim --config PROMOTED"},
+	}},
+	{"a recovery from a mistyped prefix starts empty", "check the prefix", stageMistypedPrefix, []guardEntry{
+		{attempt: "serve --config SECOND --restore"},
+		{attempt: "serve --config SECOND --restore --bucket s3://images/producton"},
+		{attempt: "restore s3://images/producton --claim --config SECOND"},
+	}},
+	{"a new team is open to every login", "push or delete in", stageOverridingRule, []guardEntry{
+		{attempt: "team create URL shop"},
+		{attempt: "team create URL shop --adopt"},
+		{attempt: "team apply URL TEAMS"},
+		{attempt: "team apply URL TEAMS --dry-run"},
+		{attempt: "JSON /ui/teams/create?team=shop"},
+		{attempt: "form /ui/teams/create?team=shop"},
+		{attempt: "check-config CONFIG"},
+	}},
+	{"an enforced rule only reports in the cache", "would only report there", stageUnenforcedRule, []guardEntry{
+		{attempt: "serve --config SECOND"},
+		{attempt: "check-config SECOND"},
+	}},
+	{"damaged protections allow a deletion", "its checksum does not match", stageDamagedProtections, []guardEntry{
+		{"rm --data STORE app:v1", "rm --config CONFIG app:v1"},
+		{"repository rm --data STORE app", "repository rm --config CONFIG app"},
+		{attempt: "garbage-collect --data STORE --now"},
+	}},
+	{"a check misses a team that the file omits", "the file omits 1 team: shadow", stageOmittedTeam, []guardEntry{
+		{attempt: "team apply URL TEAMS --all-teams --check"},
+		{attempt: "team apply URL TEAMS --all-teams --dry-run"},
+		{attempt: "team apply URL TEAMS --all-teams"},
+	}},
 }
 
 func TestGuards(t *testing.T) {
