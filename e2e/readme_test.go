@@ -47,7 +47,8 @@ rm -rf "$0/registry-data" "$0/elliptics-registry"`, checkout, scratch)
 	must(t, docker, "docker", "rmi", "my-image", "localhost:5000/my-image")
 	must(t, docker, "docker", "pull", "localhost:5000/my-image")
 
+	readme.skipTo("console")
+	require.Contains(t, readme.next("console"), "go test ./...", "the tests follow the push")
 	require.Contains(t, readme.next("console"), "docker compose up") // TestCompose runs it.
 	require.Contains(t, readme.next("console"), "serve --mirror")    // TestServeMirror runs it.
-	require.Contains(t, readme.next("console"), "go test ./...", "the tests follow the three starts")
 }

@@ -185,7 +185,7 @@ const acceptLossUsage = "start even if files of the data directory are missing o
 func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 	where := "Elliptics nodes " + strings.Join(s.Storage.Nodes, " ")
 	if server.Storage().Node != nil {
-		where = s.Storage.Embedded + " (embedded node)"
+		where = s.Storage.Embedded
 	}
 	if len(s.Storage.Cluster) > 0 {
 		where = s.Storage.Embedded + ", and on the other machines of the cluster"

@@ -35,7 +35,7 @@ func TestGreeting(t *testing.T) {
 	lines := greeting(t, data, "tcp", "127.0.0.1:0")
 	require.Len(t, lines, 5)
 	require.Regexp(t, `^elliptics-registry \S`, lines[0])
-	require.Contains(t, lines[1], "images in  "+data+" (embedded node)")
+	require.Contains(t, lines[1], "images in  "+data)
 	require.Regexp(t, `push to    localhost:\d+, as in: docker push localhost:\d+/hello:1`, lines[2])
 	require.Regexp(t, `browse at  http://localhost:\d+/ui/$`, lines[3])
 	require.Contains(t, lines[4], "Ctrl-C")
