@@ -49,14 +49,15 @@ var examplePlaces = map[string]string{
 	"ca tokens":                      "follow: [{name: hq, url: 'https://hq.example.com', repositories: [a], username: a, passwordfile: hq.token, %s}]",
 	"url check":                      "mirror: {registries: [{name: docker.io, %s}]}",
 	"ttl":                            "proxy: {remoteurl: 'https://registry.example.com', %s}",
+	"platforms":                      "validation: {manifests: {indexes: {%s}}}",
 	"format":                         "notifications: {endpoints: [{name: example, url: 'https://example.com', %s}]}",
 	"name":                           "auth: {oidc: [{issuer: 'https://example.com', audience: a, %s}]}",
 	"accounts":                       "auth: {%s}",
 	"groups_direct":                  "auth: {oidc: [{name: example, issuer: 'https://gitlab.com', audience: a, claims: {%s}}]}",
 	"signin scopes user groups":      "auth: {oidc: [{name: example, issuer: 'https://example.com', audience: a, %s}]}",
 	"config parallelPods auth.teams": helmValues,
-	"fullnameOverride envFrom extraVolumes admins scanner cluster cluster.replicas persistence secretHooks": helmValues,
-	"apiVersion imagePullPolicy on mirrors id_tokens teams registry.example.com":                            otherProgram,
+	"fullnameOverride envFrom extraVolumes admins scanner cluster cluster.replicas persistence secretHooks scanner.with": helmValues,
+	"apiVersion imagePullPolicy serializeImagePulls on mirrors id_tokens teams registry.example.com":                     otherProgram,
 }
 
 // pagePrerequisites holds the settings that a page expects besides those of the guide.
@@ -174,6 +175,7 @@ func TestConfigurationInDocuments(t *testing.T) {
 	var guide, others []page
 	documents(t, func(path, text string) {
 		switch p := (page{filepath.Base(path), text}); {
+		case p.name == "client-errors.md": // Its messages, such as "denied: …", only look like YAML.
 		case strings.Contains(path, "/guide/0"):
 			guide = append(guide, p)
 		case path == "../../README.md", strings.Contains(path, "/docs/") && filepath.Ext(path) == ".md":

@@ -1,5 +1,5 @@
 # All configuration keys. Values that are not commented out are defaults, or
-# settings that you must choose; see docs/reference/configuration.md for details.
+# recommended settings; docs/reference/keys.md has the default of each key.
 # Environment variables can set all keys: REGISTRY_HTTP_ADDR=:5000.
 version: 0.1
 

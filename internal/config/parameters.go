@@ -38,7 +38,7 @@ const (
 	StaleAll     StaleReads = "all"     // also tags, referrers, and logins with stored tokens
 )
 
-// Parameters are the values of storage.elliptics. docs/reference/configuration.md and
+// Parameters are the values of storage.elliptics. docs/reference/keys.md and
 // docs/elliptics/driver.md document the keys.
 type Parameters struct {
 	// Nodes lists the Elliptics nodes to connect to, as host:port:family. The list need not name

@@ -354,22 +354,12 @@ func TestWindow(t *testing.T) {
 	require.Zero(t, day.Left(at(10, 0)))
 }
 
-// The tables in the documentation name every key and every old name.
-func TestDocumentation(t *testing.T) {
-	var tables string
-	for page, heading := range map[string]string{"reference/configuration.md": "storage.elliptics", "elliptics/driver.md": "Options"} {
-		_, section, _ := strings.Cut(filetest.Read(t, "../../docs/"+page), "\n## "+heading+"\n")
-		section, _, _ = strings.Cut(section, "\n| flag |")
-		tables += section
+// The table of options gives the key of every old name.
+func TestDocumentationOfOldNames(t *testing.T) {
+	documented := make(map[string]string)
+	page := filetest.Read(t, "../../docs/elliptics/driver.md")
+	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| `(elliptics_\\w+)` \\|").FindAllStringSubmatch(page, -1) {
+		documented[row[2]] = row[1]
 	}
-	var keys, old []string
-	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\|(?: `(elliptics_\\w+)` \\|)?").FindAllStringSubmatch(tables, -1) {
-		keys = append(keys, row[1])
-		if row[2] != "" {
-			require.Equal(t, row[1], config.OldNames[row[2]], "the row of %s", row[1])
-			old = append(old, row[2])
-		}
-	}
-	require.ElementsMatch(t, config.ParameterKeys(), keys)
-	require.ElementsMatch(t, slices.Collect(maps.Keys(config.OldNames)), old)
+	require.Equal(t, config.OldNames, documented)
 }

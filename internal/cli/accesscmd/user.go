@@ -116,9 +116,9 @@ func userRmCommand() *cobra.Command {
 		Use:   "rm [URL] NAME",
 		Short: "Remove a user, which also invalidates the user's tokens",
 		Long: `Remove a user. The user's password, tokens, and browser sessions stop working within ten
-seconds, and the user's roles in teams end. This cannot be undone, because a later user with
-the same name inherits nothing. The user's images stay, and so do the tokens that the user
-created for robots.
+seconds, and the user's roles in teams are removed. This cannot be undone: a later user with the
+same name gets none of these back. The user's images stay, and so do the tokens that the user
+created for robots. Access rules match by name, so a later user gets the home with its images.
 
 ISSUER:NAME removes a user of single sign-on. The issuer must refuse the user too, because the
 user's groups and the rules apply again at the next sign-in.

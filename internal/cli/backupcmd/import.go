@@ -72,9 +72,9 @@ delete a tag that was pushed here, or if a shared budget would delete a tag of a
 repository, the command names that tag and skips the repository, unless --yes is given.
 A dry run checks neither quotas nor immutable tags.
 
-With --logins-only, the command restores no images, but the accounts, teams, and tokens
-from an export or from a bucket's newest snapshot, as a failover needs. From a bucket, it
-also applies the revocations, and restores the approved exceptions. It names each login
+With --logins-only, the command restores no images, but the accounts, teams, tokens, and
+blocks from an export or from a bucket's newest snapshot, as a failover needs. From a bucket,
+it also applies the revocations, and restores the approved exceptions. It lists each login
 that it skips, such as one that this registry has removed, and then exits with status 1.
 It also lists the logins that exist only here, or that differ from the source.
 
@@ -144,7 +144,7 @@ func Import() *cobra.Command {
 	cli.DryRunVar(fs, &f.options.DryRun, "only list what would be imported")
 	fs.BoolVar(&f.options.Verify, "verify", false, "read and verify the whole source, including what this registry already has")
 	fs.BoolVar(&f.tokens, "tokens", false, "also restore tokens, accounts, and teams that were not revoked; only use this if nobody could have modified the backup")
-	fs.BoolVar(&f.loginsOnly, "logins-only", false, "restore only tokens, accounts, teams, and approved exceptions, as for a failover; only use this if nobody could have modified the backup")
+	fs.BoolVar(&f.loginsOnly, "logins-only", false, "restore only tokens, accounts, teams, blocks, and approved exceptions, as for a failover; only use this if nobody could have modified the backup")
 	choiceVars(fs, &f.choice)
 	cli.JobsVar(fs, &f.options.Jobs)
 	return cmd

@@ -105,9 +105,9 @@ too, even if the registry no longer has them, and names the snapshots that lose 
 The manifest's own text stays in those snapshots until they expire. --backups is refused
 while another copy of the registry writes to the bucket.
 
-Exports and other registries keep their copies. "import" skips purged content, but a
-backup that is restored into a new registry brings it back. A pull-through cache fetches
-it again, unless "mirror block" forbids that.
+Exports and other registries keep their copies. "import" and a restore from the bucket
+skip purged content, but an older export that is imported into a new registry brings it
+back. A pull-through cache fetches it again, unless "mirror block" forbids that.
 
 A purge cannot be undone. On Elliptics servers, every group must be reachable. Registries
 can keep running, but running downloads of the blob fail. The bytes stay on disk until

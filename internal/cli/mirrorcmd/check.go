@@ -22,7 +22,7 @@ func mirrorCheckCommand() *cobra.Command {
 containerd itself gives no sign when it ignores its mirrors and pulls from the image's
 own registry.
 
-Run this command on a node. It reads containerd's configuration, requests the image's
+Run this command on a host. It reads containerd's configuration, requests the image's
 manifest from the mirrors as containerd would, and says what to change. It does not
 download layers, and cannot tell whether containerd was restarted after the last change
 to config.toml. With --hosts-dir, config.toml is not checked.` + cli.ExitHelp,
@@ -37,7 +37,7 @@ to config.toml. With --hosts-dir, config.toml is not checked.` + cli.ExitHelp,
 			if len(dirs) == 0 {
 				node, err = containerd.ReadConfig(cmd.Context(), config)
 				if errors.Is(err, exec.ErrNotFound) {
-					return cli.Usagef("containerd is not on this machine's PATH: run this on a node, or name its directories with --hosts-dir")
+					return cli.Usagef("containerd is not on this machine's PATH: run this on a host that runs containers, or name its directories with --hosts-dir")
 				}
 				if err != nil {
 					return cli.ProblemsError{Err: err}

@@ -12,7 +12,7 @@ import (
 func init() {
 	cobra.EnableCommandSorting = false // The help lists the most common commands first.
 	cobra.AddTemplateFunc("worksByURL", worksByURL)
-	cobra.AddTemplateFunc("isRare", IsRare)
+	cobra.AddTemplateFunc("isRare", isRare)
 	cobra.AddTemplateFunc("rareNames", rareNames)
 	cobra.AddTemplateFunc("everydayGroups", everydayGroups)
 }
@@ -20,8 +20,8 @@ func init() {
 // rareCommands keep their group, which the command reference uses.
 var rareCommands = []string{"convert-config", "dismiss", "elliptics", "health", "import-v1", "merge", "node", "schema"}
 
-// IsRare reports whether the main help only names a command, instead of describing it.
-func IsRare(cmd *cobra.Command) bool {
+// isRare reports whether the main help only names a command, instead of describing it.
+func isRare(cmd *cobra.Command) bool {
 	return cmd.Parent() == cmd.Root() && slices.Contains(rareCommands, cmd.Name())
 }
 
@@ -30,7 +30,7 @@ func rareNames(root *cobra.Command) string {
 	var names []string
 	for _, cmd := range root.Commands() {
 		switch {
-		case cmd.Hidden, cmd.GroupID != "" && !IsRare(cmd):
+		case cmd.Hidden, cmd.GroupID != "" && !isRare(cmd):
 		case worksByURL(cmd):
 			names = append(names, cmd.Name()+"*")
 		default:
@@ -44,7 +44,7 @@ func rareNames(root *cobra.Command) string {
 // everydayGroups returns the groups of subcommands that do not consist of rare commands.
 func everydayGroups(parent *cobra.Command) []*cobra.Group {
 	return slices.DeleteFunc(slices.Clone(parent.Groups()), func(group *cobra.Group) bool {
-		return !slices.ContainsFunc(parent.Commands(), func(cmd *cobra.Command) bool { return cmd.GroupID == group.ID && !IsRare(cmd) })
+		return !slices.ContainsFunc(parent.Commands(), func(cmd *cobra.Command) bool { return cmd.GroupID == group.ID && !isRare(cmd) })
 	})
 }
 

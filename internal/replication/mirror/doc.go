@@ -21,7 +21,13 @@
 //
 // A gate is a pull rule that is enforced in the cache. The mirror fetches the signatures that its
 // verdict needs (gate.go). A tag is held while it keeps its previous image, because its new image
-// has not passed a gate (held.go).
+// has not passed a gate (held.go). If the stored signatures do not suffice, the mirror fetches
+// those of the manifest and of up to eight cached indexes that list it. It does so at most once for
+// each check interval, and reads up to 50 referrers of each. A platform that an index supplies
+// through "data" or "urls" is judged with the index. An attestation or an Ollama model has the
+// configuration type of an image, so its layers are fetched to show that they hold no file system.
+// For other artifacts, the mirror fetches the configuration, and for Docker's models and Flux's
+// artifacts also the first layer.
 //
 // A missing blob is downloaded once for all clients, into an upload of this registry (download.go).
 // Clients read the upload while it grows (reader.go), so a slow client does not delay other
@@ -33,7 +39,12 @@
 //
 // An image is whole if the cache has all blobs of its manifest. Runtimes never request a layer that
 // they have, so the cache completes a pulled image in the background (completion.go). A blob's
-// request counts for the most recently pulled image that lists the blob (pullorder.go).
+// request counts for the most recently pulled image that lists the blob (pullorder.go). A request
+// for the configuration links the layers that other repositories hold, after a second. A request
+// for a whole layer, also as the range "bytes=0-", downloads the missing layers one at a time,
+// after five seconds. The delays let the client's own requests go first. Completion pauses while
+// upstream fails, or while less than half of its pull limit is left. After a failure or a restart,
+// the next pull continues it.
 //
 // A blob is confirmed once upstream has shown that the repository has it (confirm.go). If the cache
 // has a login, only a plain GET, which is one without a range, confirms a blob for which no

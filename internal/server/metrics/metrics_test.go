@@ -73,8 +73,8 @@ func scrape(t *testing.T, m *metrics.Metrics) string {
 	return w.Body.String()
 }
 
-// All metrics in the dashboard, the alerts and the documentation are exported.
-func TestNamesInUseAreExported(t *testing.T) {
+// scrapeEverything returns the output of a registry that has a value for every metric.
+func scrapeEverything(t *testing.T) string {
 	m := metrics.New(everything(), 20)
 	m.Begin("blob")
 	m.Done(metrics.Request{Route: "blob", Method: "GET", Status: 200, Aborted: true})
@@ -84,7 +84,12 @@ func TestNamesInUseAreExported(t *testing.T) {
 	m.SetScans(1, time.Now())
 	m.SetQuotas([]usage.QuotaUsage{{MaxBytes: 1, MaxTags: 1}})
 	m.SetTokens([]metrics.Token{{Owner: "robot:ci", ID: "1"}})
-	exported := scrape(t, m)
+	return scrape(t, m)
+}
+
+// All metrics in the dashboard and the alerts are exported.
+func TestNamesInUseAreExported(t *testing.T) {
+	exported := scrapeEverything(t)
 	name := regexp.MustCompile(`elliptics_registry_[a-z_]+`)
 	for _, file := range []string{"alerts.yml", "alerts_test.yml", "recommended.yml", "dashboard.json"} {
 		text, err := os.ReadFile("../../../deploy/monitoring/" + file)
@@ -94,12 +99,6 @@ func TestNamesInUseAreExported(t *testing.T) {
 		for _, n := range names {
 			require.Regexp(t, `(?m)^`+n+`[ {]`, exported, "%s names %s", file, n)
 		}
-	}
-	// The documentation names all exported metrics.
-	guide, err := os.ReadFile("../../../docs/reference/monitoring.md")
-	require.NoError(t, err)
-	for _, n := range regexp.MustCompile(`(?m)^# TYPE elliptics_registry_([a-z_]+)`).FindAllStringSubmatch(exported, -1) {
-		require.True(t, strings.Contains(string(guide), "`"+n[1]+"`"), "docs/reference/monitoring.md does not name %s", n[1])
 	}
 }
 

@@ -15,6 +15,9 @@
 // therefore a prefix of the original, and readers choose the longest copy. The length is part of
 // the name, so that a delayed PUT cannot replace a longer object.
 //
+// Changes and the day's first pull are appended at once, and further pulls within a second or two.
+// Both are synced within two seconds. A file is compressed after its day has ended.
+//
 // An uncompressed file has no checksum. If it has an invalid line, the bucket keeps the copy from
 // before the damage too, and readers merge the valid lines of all copies.
 //
@@ -27,7 +30,7 @@
 //
 // A machine's directory also has an empty file .names-DAY/KIND-PROCESS for each of its files, which
 // reveals a deletion, and the files of pause.go, which reveal the time without a recording server.
-// Other losses go unnoticed on purpose, and docs/reference/audit.md lists them.
+// Other losses go unnoticed on purpose, and docs/design.md lists them.
 //
 // A Writer records, a Keeper compresses, uploads, and expires, and a Reader searches.
 package trail

@@ -9,6 +9,20 @@
 // only after a check that no client can run or install them (attachment.go). If a check reaches one
 // of its limits, the result is "undecided", which never counts as passing.
 //
+// Known artifacts are not scanned, so a limit on the severity refuses these possible disguises of
+// an image (disguise.go):
+//
+//   - An artifact with the configuration type of an image, if one of its layers is compressed or a
+//     tar archive.
+//   - An artifact whose configuration lists a file system, or exceeds 4 MiB.
+//   - A manifest that clients read in different ways, as with both "layers" and "Layers".
+//   - An index that supplies a platform through "data" or "urls", if that platform is not stored.
+//
+// Two legitimate artifacts list a file system: a Docker model whose first layer is not an archive,
+// and a Flux artifact that is one gzipped archive without an ELF file, of at most 16 MiB, and less
+// than 64 MiB when unpacked. They pass if no layer has an image's media type, and the configuration
+// has the true digest of the first layer.
+//
 // A rule can have exceptions, each of which tolerates one image or vulnerability until a given
 // time. They come from the configuration file, and from package exceptions if the rule names
 // approvers. If the approved exceptions cannot be trusted, a check proceeds without them.
