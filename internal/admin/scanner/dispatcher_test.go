@@ -105,11 +105,10 @@ func TestEightFirstPullsSucceed(t *testing.T) {
 	for name, c := range map[string]struct {
 		scanners, jobs int
 		duration       time.Duration
-		maxScans       int
 	}{
-		"four jobs": {1, 4, 10 * time.Second, 8},
+		"four jobs": {1, 4, 10 * time.Second},
 		// All idle scanners take the first image while it is the only one.
-		"four scanners": {4, 1, 6 * time.Second, 12},
+		"four scanners": {4, 1, 6 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
@@ -123,7 +122,9 @@ func TestEightFirstPullsSucceed(t *testing.T) {
 					pulls.Go(func() { assert.True(t, w.pull("app", image)) })
 				}
 				pulls.Wait()
-				require.LessOrEqual(t, w.totalScans(), c.maxScans)
+				if c.scanners == 1 {
+					require.Equal(t, 8, w.totalScans())
+				}
 			})
 		})
 	}

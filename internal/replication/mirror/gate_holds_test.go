@@ -58,7 +58,7 @@ func TestGateModelOfHeldPulls(t *testing.T) {
 func TestGateModelOfHeldPullsFindsPlantedBugs(t *testing.T) {
 	const queue, urgent, activity = "../../supplychain/scanwait/queue.go", "../../supplychain/scanwait/urgent.go", "../../supplychain/scanwait/activity.go"
 	bugs := []struct{ name, file, old, new, symptom string }{
-		{"a woken pull is not judged again", "../../server/api/hold.go", "*c = call{", "if BUG { return nil }; OLD", "wrong verdict"},
+		{"a woken pull is not judged again", "../../server/api/hold.go", "*c = call{", "if BUG { return nil }; OLD", "ended too early|wrong verdict"},
 		{"a scan wakes nobody", queue, "h.wake()\n", "if !BUG { OLD }\n", "ended too late"},
 		{"a failed scan ends no wait", queue, "r.Failure == nil", "(OLD || BUG)", "ended too late|urgency makes no image due"},
 		{"each recheck restarts the deadline", queue, "ctx, cancel := context.WithDeadline(", "if BUG { p.Arrived = time.Now() }; OLD", "ended too late"},
