@@ -59,17 +59,44 @@ func (n *Node) OpenRecord(ctx context.Context, group uint32, key wire.ID) (*Reco
 // checksums. It also fails if the backend has been closed, or if compaction has moved the record.
 // In those two cases, a new handle from OpenRecord may work.
 func (r *Record) ReadAt(p []byte, offset int64) (int, error) {
-	store := r.backend.acquire()
-	if store == nil {
+	if !r.pin() {
 		return 0, ErrNeedsRequest
 	}
-	defer r.backend.release()
-	if store != r.store || !r.snap.Reopen() {
-		return 0, ErrNeedsRequest
-	}
-	defer r.snap.Close()
+	defer r.unpin()
 	if err := r.snap.ReadCached(p, offset); err != nil {
 		return 0, err
 	}
 	return len(p), nil
+}
+
+// WithFile calls f with the descriptor of the file that holds the record, and the offset of the
+// record's first byte, so that the kernel can send it. f must not keep or close the descriptor, or
+// write to it. WithFile does nothing if the record is not in one piece, if the backend has been
+// closed, or if compaction has moved the record.
+func (r *Record) WithFile(f func(fd uintptr, offset int64)) {
+	if !r.pin() {
+		return
+	}
+	defer r.unpin()
+	if fd, offset, ok := r.snap.File(); ok {
+		f(fd, offset)
+	}
+}
+
+// pin keeps the record's files open until unpin. It returns false if they are already closed.
+func (r *Record) pin() bool {
+	store := r.backend.acquire()
+	if store == nil {
+		return false
+	}
+	if store != r.store || !r.snap.Reopen() {
+		r.backend.release()
+		return false
+	}
+	return true
+}
+
+func (r *Record) unpin() {
+	r.snap.Close()
+	r.backend.release()
 }

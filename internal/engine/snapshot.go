@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // Snapshot is an immutable version of a record. It pins the record's segment files until Close.
@@ -50,6 +52,22 @@ func (s *DB) position(r *record) (file string, offset uint64) {
 		file = filepath.Base(g.path)
 	}
 	return file, offset
+}
+
+// File returns the descriptor of the record's segment, which is valid until Close, and the offset of
+// the record's first byte in it. ok is false unless the whole record lies there in one piece. The
+// engine never overwrites these bytes.
+func (p *Snapshot) File() (fd uintptr, offset int64, ok bool) {
+	if len(p.rec.extents) != 1 || p.rec.extents[0].n != p.rec.info.Size {
+		return 0, 0, false
+	}
+	e := p.rec.extents[0]
+	g, err := p.segmentOf(e)
+	if err != nil {
+		return 0, 0, false
+	}
+	fd = g.file.Fd()
+	return fd, int64(e.pos + headerSize + tableSize(e.dataLen) + e.skip), fd != vfs.InvalidFd
 }
 
 // Close unpins the record's segment files. It may be called repeatedly.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sendfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
@@ -310,8 +311,10 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// WriteTo implements io.WriterTo. It passes the fetched buffers to w without copying them.
+// WriteTo implements io.WriterTo. It passes the fetched buffers to w without copying them. If w is
+// a sendfile.Sender, the kernel sends as much of the content as it can.
 func (r *Reader) WriteTo(w io.Writer) (n int64, err error) {
+	sender := sendfile.SenderOf(w)
 	for {
 		if len(r.rest) > 0 {
 			k, err := w.Write(r.rest)
@@ -321,6 +324,13 @@ func (r *Reader) WriteTo(w io.Writer) (n int64, err error) {
 				return n, err
 			}
 			continue
+		}
+		if sender != nil {
+			k, err := r.sendLocal(sender)
+			n += k
+			if err != nil {
+				return n, err
+			}
 		}
 		if err := r.advance(); errors.Is(err, io.EOF) {
 			return n, nil

@@ -31,6 +31,7 @@ type localReader struct {
 	at       span // identifies the chunk that is currently opened for reading
 	chunk    *quorum.LocalChunk
 	piece    fetched // the part of the content that readLocal has returned most recently
+	sendFrom int64   // the offset in the content before which sendLocal does not try again
 }
 
 // readLocal reads the next piece of content directly from the embedded node. It returns nil if the
@@ -75,18 +76,31 @@ func (r *Reader) readLocal() *fetched {
 }
 
 // read fills p with the part of a chunk that the span s describes.
-func (n *localReader) read(r *Reader, s span, p []byte) (err error) {
-	if n.chunk != nil && n.at.extent == s.extent && n.at.chunk == s.chunk && n.chunk.ReadBlocks(p, s.from) == nil {
+func (n *localReader) read(r *Reader, s span, p []byte) error {
+	if n.isOpen(s) && n.chunk.ReadBlocks(p, s.from) == nil {
 		return nil
 	}
-	// Open the chunk that contains the span. This point is reached in three cases: no chunk is open
-	// yet, a different chunk is open, or the open chunk can no longer be read because the node's
+	// This point is also reached if the open chunk can no longer be read, because the node's
 	// compaction has moved it on disk.
-	n.at = s
-	n.chunk, err = r.store.groups.OpenLocalChunk(r.ctx, s.extent.ID, s.chunk, s.size)
-	n.present = !errors.Is(err, kv.ErrNotLocal)
-	if err != nil {
+	if err := n.open(r, s); err != nil {
 		return err
 	}
 	return n.chunk.ReadBlocks(p, s.from)
+}
+
+// isOpen reports whether n.chunk contains the span s.
+func (n *localReader) isOpen(s span) bool {
+	return n.chunk != nil && n.at.extent == s.extent && n.at.chunk == s.chunk
+}
+
+// open opens the chunk that contains the span s.
+func (n *localReader) open(r *Reader, s span) error {
+	chunk, err := r.store.groups.OpenLocalChunk(r.ctx, s.extent.ID, s.chunk, s.size)
+	n.present = !errors.Is(err, kv.ErrNotLocal)
+	if err != nil {
+		n.chunk = nil
+		return err
+	}
+	n.at, n.chunk = s, chunk
+	return nil
 }

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"syscall"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sendfile"
 )
 
 const defaultStallTimeout = time.Minute
@@ -85,6 +87,24 @@ func (w *response) Write(p []byte) (n int, err error) {
 		w.fast = time.Since(began) < w.stall/fastShare
 	}
 	return n, w.err
+}
+
+// CanSend implements sendfile.Sender.
+func (w *response) CanSend() bool { return sendfile.SenderOf(w.ResponseWriter) != nil }
+
+// Send implements sendfile.Sender. It waits for the client at most once, so a slow client's deadline
+// is extended as often as in Write.
+func (w *response) Send(p *sendfile.Piece) (int64, error) {
+	w.WriteHeader(cmp.Or(w.first, http.StatusOK))
+	if w.err != nil {
+		return 0, w.err
+	}
+	w.touch()
+	n, err := w.ResponseWriter.(sendfile.Sender).Send(p)
+	if !errors.Is(err, sendfile.ErrDeclined) {
+		w.err = err
+	}
+	return n, err
 }
 
 // content writes an entire response body, unless the request is a HEAD. A write error is saved in

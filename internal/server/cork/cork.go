@@ -4,6 +4,8 @@
 // record of 16 KiB separately. Every part costs a system call and wakes up the client. While a
 // connection is corked, it collects such parts, as with the socket option TCP_CORK. It is corked
 // only during one Write of a handler, so no data is delayed beyond that call.
+//
+// Without TLS, a response can also take its bytes straight from the page cache; see package sendfile.
 package cork
 
 import (
@@ -149,7 +151,7 @@ func Attach(ctx context.Context, c net.Conn) context.Context {
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c, ok := r.Context().Value(connKey{}).(*conn); ok && r.ProtoMajor == 1 {
-			w = response{w, c}
+			w = response{ResponseWriter: w, conn: c, isEncrypted: r.TLS != nil}
 		}
 		next.ServeHTTP(w, r)
 	})
@@ -157,7 +159,8 @@ func Handler(next http.Handler) http.Handler {
 
 type response struct {
 	http.ResponseWriter
-	conn *conn
+	conn        *conn
+	isEncrypted bool
 }
 
 func (w response) Write(p []byte) (int, error) {

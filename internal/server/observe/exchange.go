@@ -9,6 +9,7 @@ import (
 	"time"
 	"uuid"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sendfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -214,6 +215,22 @@ func (w *countingResponse) Write(p []byte) (int, error) {
 	// net/http returns ErrBodyNotAllowed if the response must not have a body. That error does not
 	// count as a failed response.
 	w.failed = w.failed || err != nil && !errors.Is(err, http.ErrBodyNotAllowed)
+	return n, err
+}
+
+// CanSend implements sendfile.Sender.
+func (w *countingResponse) CanSend() bool { return sendfile.SenderOf(w.ResponseWriter) != nil }
+
+// Send implements sendfile.Sender.
+func (w *countingResponse) Send(p *sendfile.Piece) (int64, error) {
+	if w.status == 0 {
+		w.status = http.StatusOK
+	}
+	n, err := w.ResponseWriter.(sendfile.Sender).Send(p)
+	w.n += n
+	if err != nil && !errors.Is(err, sendfile.ErrDeclined) {
+		w.failed = true
+	}
 	return n, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sendfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -113,6 +114,18 @@ func (w *staleResponse) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 	return w.ResponseWriter.Write(p)
+}
+
+// CanSend implements sendfile.Sender.
+func (w *staleResponse) CanSend() bool { return sendfile.SenderOf(w.ResponseWriter) != nil }
+
+// Send implements sendfile.Sender.
+func (w *staleResponse) Send(p *sendfile.Piece) (int64, error) {
+	w.WriteHeader(http.StatusOK)
+	if w.replaced {
+		return 0, sendfile.ErrDeclined
+	}
+	return w.ResponseWriter.(sendfile.Sender).Send(p)
 }
 
 // Unwrap returns the underlying ResponseWriter, so that http.ResponseController can reach it.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sendfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -34,6 +35,7 @@ func (gs *Groups) writeLocal(ctx context.Context, key string, w kv.Write, done f
 type LocalChunk struct {
 	value io.ReaderAt
 	base  int // the offset at which the data begins in the stored chunk
+	size  int // of the data, in bytes
 	table format.ChunkTable
 }
 
@@ -63,7 +65,7 @@ func (gs *Groups) OpenLocalChunk(ctx context.Context, id format.ContentID, n, si
 		return nil, err
 	}
 	table, err := format.ParseChunk(id, n, size, head)
-	return &LocalChunk{value: value, base: len(head), table: table}, err
+	return &LocalChunk{value: value, base: len(head), size: size, table: table}, err
 }
 
 // openLocal opens a value of group i, which may have to ask a node where the value is. If there are
@@ -90,4 +92,14 @@ func (c *LocalChunk) ReadBlocks(p []byte, offset int) error {
 		return err
 	}
 	return c.table.Check(offset/format.BlockSize, p)
+}
+
+// Piece is like sendfile.Content.Verify for the chunk's data.
+func (c *LocalChunk) Piece(offset, n int, buffer []byte) (*sendfile.Piece, error) {
+	file, ok := c.value.(sendfile.File)
+	if !ok {
+		return nil, sendfile.ErrDeclined
+	}
+	content := sendfile.Content{File: file, Start: c.base, Size: c.size, BlockSize: format.BlockSize, Check: c.table.Check}
+	return content.Verify(offset, n, buffer)
 }
