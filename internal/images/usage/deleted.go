@@ -59,7 +59,9 @@ func (c *Reporter) DeletedIn(ctx context.Context, isSelected func(repository str
 	if err != nil {
 		return nil, err
 	}
-	f := &deletedFinder{Reporter: c, blocks: blocks, restoredWith: make(map[string][]string), removals: make(map[string]bool)}
+	f := &deletedFinder{
+		Reporter: c, blocks: blocks, restoredWith: make(map[string][]string), removals: make(map[string]*db.Removal), listed: make(map[string]bool),
+	}
 	seen := make(map[string]bool)
 	isNew := func(review db.Review) bool {
 		if !isSelected(review.Repository) {
@@ -123,9 +125,8 @@ type deletedFinder struct {
 	// indexes that list it, and its subject. Undeleting a parent also restores the child or
 	// referrer.
 	restoredWith map[string][]string
-	// removals holds the names of the removed repositories that have already been added to the
-	// result, so that each is listed only once.
-	removals map[string]bool
+	removals     map[string]*db.Removal // caches removalOf
+	listed       map[string]bool        // the removed repositories that are in the result
 }
 
 // result returns the deletions that were found. It omits an untagged manifest whose parent (an
@@ -140,35 +141,45 @@ func (f *deletedFinder) result() []DeletedImage {
 	})
 }
 
-// checkManifests calls checkManifest for each manifest in a batch of garbage collection reviews. It
-// skips a manifest if neither the manifest nor any of its tags was deleted, which is true for
-// nearly all manifests.
+// checkManifests finds the deleted manifests and tags in a batch of garbage collection reviews.
+// Nearly all manifests are live and have all their tags, which a few reads show for the whole batch.
 func (f *deletedFinder) checkManifests(ctx context.Context, reviews []db.Review) error {
 	keys := make([]string, len(reviews))
 	for i, review := range reviews {
 		keys[i] = db.ManifestKey(review.Repository, review.Digest)
 	}
-	tagsExist := f.db.AllTagsExist(ctx, reviews)
-	g, ctx := errgroup.WithContext(ctx)
+	g, running := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentManifests)
-	err := f.records.EachRecord(ctx, keys, func(i int, rec *format.Record) error {
-		if !db.Visible(rec) || !tagsExist[i] {
-			g.Go(func() error { return f.checkManifest(ctx, reviews[i].Repository, reviews[i].Digest, rec) })
+	var live []db.Review
+	err := f.records.EachRecord(running, keys, func(i int, rec *format.Record) error {
+		if db.Visible(rec) {
+			live = append(live, reviews[i])
+		} else if db.Restorable(rec) {
+			g.Go(func() error { return f.checkDeleted(running, reviews[i].Repository, reviews[i].Digest, rec) })
 		}
 		return nil
 	})
+	for i, tagsExist := range f.db.AllTagsExist(running, live) {
+		if !tagsExist {
+			g.Go(func() error {
+				ctx, release := store.AsWorker(running)
+				defer release()
+				return f.findDeletedTags(ctx, live[i].Repository, live[i].Digest, nil)
+			})
+		}
+	}
 	return cmp.Or(g.Wait(), err)
 }
 
-// checkManifest adds the manifest d to the result if it is deleted and can still be restored. It
-// does the same for the manifest's tags. rec is the manifest's record.
-func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d digest.Digest, rec *format.Record) error {
+// checkDeleted adds the restorable manifest d and its tags to the result. rec is its record.
+func (f *deletedFinder) checkDeleted(ctx context.Context, repository string, d digest.Digest, rec *format.Record) error {
 	ctx, release := store.AsWorker(ctx)
 	defer release()
-	if db.Visible(rec) {
-		return f.findDeletedTags(ctx, repository, d, nil)
+	removal, err := f.removalOf(ctx, repository)
+	if err != nil {
+		return err
 	}
-	if !db.Restorable(rec) {
+	if removal.Includes(rec) && f.isListed(repository) {
 		return nil
 	}
 	m, err := db.DescribeManifest(d, rec)
@@ -182,12 +193,8 @@ func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d 
 	if isBlocked {
 		return nil
 	}
-	gone, err := f.deletedWithRepository(ctx, repository, rec)
-	if err != nil {
-		return err
-	}
-	if gone {
-		return nil
+	if removal.Includes(rec) {
+		return f.addRemoval(ctx, repository, removal)
 	}
 	one := DeletedImage{Repository: repository, Digest: d, Manifests: 1, Deleted: rec.Mtime.Time(), Until: f.db.RestorableUntil(rec)}
 	if one.Tags, err = f.images.DeletedTags(ctx, repository, d); err != nil {
@@ -269,33 +276,45 @@ func (f *deletedFinder) findDeletedTags(ctx context.Context, repository string, 
 	return nil
 }
 
-// deletedWithRepository reports whether a manifest was deleted together with its repository. In
-// that case, the result of Deleted contains the repository instead of the manifest.
-func (f *deletedFinder) deletedWithRepository(ctx context.Context, repository string, rec *format.Record) (bool, error) {
+// removalOf returns the latest removal of a repository, or nil.
+func (f *deletedFinder) removalOf(ctx context.Context, repository string) (*db.Removal, error) {
+	f.mu.Lock()
+	removal, isKnown := f.removals[repository]
+	f.mu.Unlock()
+	if isKnown {
+		return removal, nil
+	}
 	removal, err := f.db.ReadRemoval(ctx, repository)
 	if err != nil {
-		return false, err
-	}
-	if !removal.Includes(rec) {
-		return false, nil
-	}
-	f.mu.Lock()
-	known := f.removals[repository]
-	f.removals[repository] = true
-	f.mu.Unlock()
-	if known {
-		return true, nil
-	}
-	manifests, err := f.records.List(ctx, removal.ManifestsList(repository))
-	if err != nil {
-		return false, err
+		return nil, err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.deleted = append(f.deleted, DeletedImage{
-		Repository: repository, Manifests: manifests.Len(), Deleted: removal.Started, By: removal.By, Until: removal.Started.Add(f.opt.Grace),
-	})
-	return true, nil
+	f.removals[repository] = removal
+	return removal, nil
+}
+
+func (f *deletedFinder) isListed(repository string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.listed[repository]
+}
+
+// addRemoval adds a removed repository to the result, once, in place of its manifests.
+func (f *deletedFinder) addRemoval(ctx context.Context, repository string, removal *db.Removal) error {
+	manifests, err := f.records.List(ctx, removal.ManifestsList(repository))
+	if err != nil {
+		return err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.listed[repository] {
+		f.listed[repository] = true
+		f.deleted = append(f.deleted, DeletedImage{
+			Repository: repository, Manifests: manifests.Len(), Deleted: removal.Started, By: removal.By, Until: removal.Started.Add(f.opt.Grace),
+		})
+	}
+	return nil
 }
 
 // relatedManifests holds the record keys of a manifest's children and of its subject. An undelete
