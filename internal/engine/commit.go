@@ -287,7 +287,11 @@ func (s *DB) publish(batch []*Commit) error {
 		}
 	}
 	last := batch[len(batch)-1]
-	return b.commit(position{last.segment.id, last.end, last.seq})
+	if err := b.commit(position{last.segment.id, last.end, last.seq}); err != nil {
+		return err
+	}
+	s.index.limitMemtable(b)
+	return nil
 }
 
 // updateCounters updates the live bytes of segments and the number of records, after a record has

@@ -29,6 +29,8 @@ type writes interface {
 // writeBatch is the part of pebble.Batch that the engine uses.
 type writeBatch interface {
 	writes
+	Len() int
+	Count() uint32
 	Commit(o *pebble.WriteOptions) error
 	Close() error
 }

@@ -25,6 +25,7 @@ type index struct {
 	db      database
 	recent  recentRecords
 	fsys    *indexFS
+	limiter memtableLimiter
 	damaged atomic.Bool // the index is marked for a rebuild at the next start
 }
 
@@ -331,6 +332,7 @@ type batch struct {
 	changed []*recentRecord
 	touched map[uint64]int64 // live bytes of each changed segment
 	records int64
+	size    int // the approximate bytes that the committed batch takes in the memtable
 }
 
 func (x *index) begin() *batch {
@@ -357,6 +359,7 @@ func (b *batch) commit(p position) error {
 	}
 	_ = b.b.Set([]byte{keyRecords}, binary.LittleEndian.AppendUint64(nil, uint64(b.records)), nil)
 	_ = b.b.Set([]byte{keyPosition}, p.encode(), nil)
+	b.size = b.b.Len() + int(b.b.Count())*entryOverhead
 	err := guard(func() error { return b.b.Commit(pebble.NoSync) })
 	for _, c := range b.changed {
 		b.index.recent.changed(c, err)

@@ -11,7 +11,8 @@ import (
 
 // TuneCollector adjusts the GOGC and GOMEMLIMIT settings of Go's garbage collector after each
 // collection cycle, for the rest of the process's life. It leaves a setting alone if the
-// environment variable of that name is set. A program calls TuneCollector once.
+// environment variable of that name is set. Unless GOGC is set, it also returns free memory to the
+// system after each burst of work. A program calls TuneCollector once.
 //
 // No fixed setting suits this program. Its live heap ranges from a few MiB to hundreds, so a high
 // GOGC wastes memory and a low one wastes CPU time. A fixed memory limit makes the collector run
@@ -23,6 +24,9 @@ func TuneCollector() {
 		setsLimit:   os.Getenv("GOMEMLIMIT") == "",
 	}
 	t.adjust()
+	if t.setsPercent {
+		go releaseWhenIdle()
+	}
 	if t.setsLimit {
 		go t.followContainer()
 	}
@@ -126,7 +130,7 @@ const (
 	// usualGarbage is how many bytes of garbage may normally accumulate between two collection
 	// cycles. A lower value would cause more cycles, whose fixed cost slows down small requests.
 	// The actual amount is lower for a tiny heap and higher for a large one (see garbagePercent).
-	usualGarbage = 24 << 20
+	usualGarbage = 16 << 20
 	// minGarbage is how many bytes of garbage may accumulate between two collection cycles even in
 	// a nearly full container.
 	minGarbage = 8 << 20

@@ -38,10 +38,28 @@ func TestSpare(t *testing.T) {
 func TestGarbageFollowsTheCostOfACycle(t *testing.T) {
 	garbage := func(h heap) int64 { return (h.live + h.stacks) * int64(h.garbagePercent()) / 100 }
 	require.EqualValues(t, 6<<20, garbage(heap{live: 2 << 20, scanned: 1 << 20}), "a tiny heap")
-	require.EqualValues(t, usualGarbage, garbage(heap{live: 48 << 20, scanned: 8 << 20}), "a full cache")
+	require.EqualValues(t, usualGarbage, garbage(heap{live: 32 << 20, scanned: 8 << 20}), "a full cache")
 	require.EqualValues(t, 100<<20, garbage(heap{live: 400 << 20, scanned: 8 << 20}), "many buffers")
 	require.EqualValues(t, 200<<20, garbage(heap{live: 400 << 20, scanned: 400 << 20}), "many pointers")
 	require.EqualValues(t, 25<<20, garbage(heap{live: 70 << 20, stacks: 30 << 20, scanned: 50 << 20}), "many connections")
+}
+
+func TestMemoryIsReleasedOnceAfterEachBurst(t *testing.T) {
+	var b bursts
+	var allocated int64
+	after := func(kib int64) bool {
+		allocated += kib << 10
+		return b.hasEnded(allocated)
+	}
+	require.False(t, after(8000), "the start")
+	require.True(t, after(100))
+	require.False(t, after(100), "still idle")
+	require.False(t, after(2000), "a few requests")
+	require.False(t, after(100), "too little to release")
+	require.False(t, after(50_000), "a burst")
+	require.False(t, after(2000), "a steady load")
+	require.True(t, after(100))
+	require.False(t, after(0))
 }
 
 // inOwnProcess runs the current test again in a new process, because the collector's settings are

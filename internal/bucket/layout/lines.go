@@ -28,11 +28,22 @@ const zstdWindow = 1 << 20
 // EncodeAll use channels, which testing/synctest ties to one test, so they must not be shared.
 var encoders sync.Pool
 
+// smallContent is the size in bytes below which the compression takes only milliseconds.
+const smallContent = zstdWindow
+
+// compressingSmall lets the parts of a small snapshot, which are uploaded in parallel, take turns
+// with one encoder. Large parts are still compressed in parallel.
+var compressingSmall sync.Mutex
+
 // compress returns the content as one Zstandard frame.
 func compress(content []byte) (_ []byte, err error) {
+	if len(content) < smallContent {
+		compressingSmall.Lock()
+		defer compressingSmall.Unlock()
+	}
 	e, _ := encoders.Get().(*zstd.Encoder)
 	if e == nil {
-		e, err = zstd.NewWriter(nil, zstd.WithWindowSize(zstdWindow), zstd.WithEncoderConcurrency(1))
+		e, err = zstd.NewWriter(nil, zstd.WithWindowSize(zstdWindow), zstd.WithEncoderConcurrency(1), zstd.WithLowerEncoderMem(true))
 		if err != nil {
 			return nil, err
 		}

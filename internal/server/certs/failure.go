@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/crypto/acme"
@@ -16,8 +17,10 @@ import (
 const maxReason = 400
 
 // unpauseLink matches the link with which a user resumes an account that Let's Encrypt has paused.
-// It ends in a signature, so it must not be shortened.
-var unpauseLink = regexp.MustCompile(`https://[!-~]{1,200}/unpause\?jwt=[\w-]{1,100}\.[\w-]{1,800}\.[\w-]{1,100}`)
+// It ends in a signature, so it must not be shortened. Compiling it takes 0.6 MiB.
+var unpauseLink = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`https://[!-~]{1,200}/unpause\?jwt=[\w-]{1,100}\.[\w-]{1,800}\.[\w-]{1,100}`)
+})
 
 // Failure explains why an attempt to obtain a certificate failed. Cause and Remedy are single lines
 // that start in lower case.
@@ -40,7 +43,7 @@ func explain(err error, name string, opt Options) *Failure {
 	reason := err.Error()
 	switch problem := problemOf(err); {
 	case problem != nil:
-		detail := unpauseLink.ReplaceAllString(problem.Detail, "(see the remedy)")
+		detail := unpauseLink().ReplaceAllString(problem.Detail, "(see the remedy)")
 		reason = "the authority says: " + cmp.Or(detail, problem.ProblemType)
 		f.Remedy = remedy(problem, name)
 		f.retryAfter, _ = acme.RateLimit(problem)
@@ -66,7 +69,7 @@ func problemOf(err error) *acme.Error {
 }
 
 func remedy(problem *acme.Error, name string) string {
-	if link := unpauseLink.FindString(problem.Detail); link != "" {
+	if link := unpauseLink().FindString(problem.Detail); link != "" {
 		return "fix the cause of the earlier failures, and then open " + link + " to resume the paused account"
 	}
 	kind := strings.TrimPrefix(problem.ProblemType, "urn:ietf:params:acme:error:")

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
@@ -34,12 +35,15 @@ func InvalidField(field, format string, args ...any) error {
 	return FieldError{InvalidError(fmt.Sprintf(format, args...)), field}
 }
 
-var selectionName = regexp.MustCompile(`^[\pL\pN][\pL\pN ._-]{0,39}$`)
+// selectionName is compiled on first use, because that takes 1.5 MiB.
+var selectionName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[\pL\pN][\pL\pN ._-]{0,39}$`)
+})
 
 // CheckSelection checks the name and the patterns of what a team has written, such as a "rule". It
 // fails with a FieldError.
 func CheckSelection(what, namespace string, s policy.Selection) error {
-	if !selectionName.MatchString(s.Name) {
+	if !selectionName().MatchString(s.Name) {
 		return InvalidField("name", "the name of a %s has 1 to 40 letters, digits, spaces, dots, underscores, and hyphens", what)
 	}
 	subject := fmt.Sprintf("the %s %q", what, s.Name)
