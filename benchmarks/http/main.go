@@ -50,7 +50,7 @@ type options struct {
 	pushes, images, nodes, slow, teams             int
 	sizes                                          []int
 	counts                                         float64
-	reuse, login, nat, tls, pulls, requests        bool
+	reuse, login, nat, plain, tls, pulls, requests bool
 	settle, limit, period                          time.Duration
 	size, layer, rate                              byteSize
 	others                                         others
@@ -101,7 +101,8 @@ func (o *options) allFlags() *flag.FlagSet {
 	f.DurationVar(&o.period, "period", 0, "also measures the backup's lag; each observation of the backup lasts this `time`")
 	f.DurationVar(&o.settle, "settle", 10*time.Second, "`time` to wait before memory is measured")
 	f.IntVar(&o.pushes, "pushes", 1000, "`number` of concurrent pushes over TLS")
-	f.IntVar(&o.nodes, "nodes", 1200, "`number` of nodes that pull at once over TLS")
+	f.IntVar(&o.nodes, "nodes", 1200, "`number` of nodes that pull at once")
+	f.BoolVar(&o.plain, "plain", false, "the registries serve without TLS")
 	f.StringVar(&o.cache, "cache", "", "mirrors the image from a slow registry, which it serves at this `address`")
 	f.IntVar(&o.slow, "slow", 0, "`number` of further clients that read 10 kB/s")
 	f.BoolVar(&o.nat, "nat", false, "all nodes share one address, instead of each having its own on loopback")

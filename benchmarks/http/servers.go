@@ -144,6 +144,10 @@ func (s *server) serveDistribution(ctx context.Context, with setup, storage, bin
 	return s.serve(ctx, with, storage+"  cache: {blobdescriptor: inmemory}\n", env, binary, "serve")
 }
 
+// zotCheckTimeout is how long zot waits for upstream before it serves a cached tag. It equals the
+// default of this project's registry, and needs zot 2.1.24.
+const zotCheckTimeout = "5s"
+
 // zot describes how to start the zot registry with local storage. For a fair comparison, zot is
 // configured to fsync its files, as this project's registry does.
 func zot(binary string) kind {
@@ -173,7 +177,7 @@ func zot(binary string) kind {
 			}
 			if with.upstream != "" {
 				listener["writeTimeout"] = transferTimeout.String() // A streamed layer is one response.
-				upstream := map[string]any{"urls": []string{with.upstream}, "onDemand": true, "stream": true}
+				upstream := map[string]any{"urls": []string{with.upstream}, "onDemand": true, "stream": true, "manifestCheckTimeout": zotCheckTimeout}
 				settings["extensions"] = map[string]any{"sync": map[string]any{"registries": []any{upstream}}}
 			}
 			config, err := json.Marshal(settings)

@@ -21,7 +21,7 @@ import (
 )
 
 // storm measures how registries answer small requests while many nodes pull one image at once, as
-// in a rollout. Each node has its own TLS connections. A second registry of the same kind gets only
+// in a rollout. Each node has its own connections. A second registry of the same kind gets only
 // the small requests, and shows how much of their latency is due to the busy machine.
 type storm struct {
 	comparison
@@ -30,12 +30,13 @@ type storm struct {
 	upstream string  // the address at which to serve an upstream registry with the images, or ""
 	// prefilled is true if each kind starts with the images of the fleet.
 	prefilled bool
+	isPlain   bool // without TLS
 
 	with setup
 }
 
 func newStorm(c comparison, o options) *storm {
-	return &storm{comparison: c, counts: o.counts, upstream: o.cache, fleet: fleet{Login: o.login, NAT: o.nat, Nodes: o.nodes, Slow: o.slow, Layer: int64(o.layer)}}
+	return &storm{comparison: c, counts: o.counts, upstream: o.cache, isPlain: o.plain, fleet: fleet{Login: o.login, NAT: o.nat, Nodes: o.nodes, Slow: o.slow, Layer: int64(o.layer)}}
 }
 
 // interval returns the time between the requests of a probe whose normal rate is perSecond.
@@ -167,6 +168,9 @@ func (s *storm) prepare() error {
 	}
 	s.with = setup{dir: s.dir, cert: cert}
 	s.fleet.CertificateFile = cert.file
+	if s.isPlain {
+		s.with.cert = nil
+	}
 	if !s.fleet.Login {
 		return nil
 	}

@@ -73,7 +73,9 @@ func (f fleet) slowImage() *load.Image { return load.NewImage("slow", 1, stormLa
 // client returns a client that asks for a host name, as real nodes do.
 func (f fleet) client(url string, cert *certificate) *load.Client {
 	conf := cert.clientConfig()
-	conf.ServerName = registryName
+	if conf != nil {
+		conf.ServerName = registryName
+	}
 	return f.clientWith(url, conf)
 }
 

@@ -24,6 +24,7 @@ type counters struct {
 	read, written uint64  // bytes read and written, on files and sockets
 	requests      int64   // requests to the storage, if relays count them
 	resident      int64   // current RSS, in bytes
+	anonymous     int64   // the part of the RSS that no file backs, in bytes
 	peak          int64   // peak RSS, in bytes
 }
 
@@ -53,6 +54,7 @@ func (s *server) counters() (sum counters, err error) {
 		sum.read += c.read
 		sum.written += c.written
 		sum.resident += c.resident
+		sum.anonymous += c.anonymous
 		sum.peak = max(sum.peak, c.peak)
 	}
 	for _, r := range s.relays {
@@ -87,6 +89,7 @@ func processCounters(pid int) (c counters, err error) {
 		return c, err
 	}
 	c.resident, c.peak = int64(status["VmRSS"])<<10, int64(status["VmHWM"])<<10
+	c.anonymous = int64(status["RssAnon"]) << 10
 	io, err := numbers(pid, "io")
 	if errors.Is(err, fs.ErrPermission) {
 		return c, nil

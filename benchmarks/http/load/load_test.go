@@ -161,7 +161,7 @@ func TestFaultsAreFound(t *testing.T) {
 		spoil func(http.Handler) http.Handler
 		rows  []string
 	}{
-		{"a byte is wrong", flip, []string{"push", "push-chunks", "push-four", "pull", "pull-four", "ranges", "open-ranges", "push-small", "pull-small", "repositories", "resume", "mount"}},
+		{"a byte is wrong", flip, []string{"push", "push-chunks", "push-four", "pull-first", "pull", "pull-four", "pull-quarters", "ranges-first", "ranges", "open-ranges", "push-small", "pull-small", "repositories", "resume", "mount"}},
 		{"a byte is missing", short, []string{"push", "pull", "ranges", "pull-small", "resume"}},
 		{"a byte is too much", long, []string{"push", "pull", "ranges", "pull-small", "resume"}},
 		{"a tag is something else", otherDigest, []string{"head", "pull-small", "push-small", "repositories"}},

@@ -22,9 +22,12 @@ var Rows = []Row{
 	{Key: "push", Title: "push a large blob, streamed", Unit: "MiB/s", Large: true, run: push},
 	{Key: "push-chunks", Title: "push it in chunks", Unit: "MiB/s", Large: true, run: pushChunks},
 	{Key: "push-four", Title: "push its quarters, four at once", Unit: "MiB/s", Large: true, run: pushFour},
-	{Key: "pull", Title: "pull a large blob", Unit: "MiB/s", Large: true, run: pull},
-	{Key: "pull-four", Title: "pull it, four clients", Unit: "MiB/s", Large: true, run: pullFour},
-	{Key: "ranges", Title: "ranges of it, one client", Unit: "MiB/s", Large: true, run: ranges},
+	{Key: "pull-first", Title: "first pull of a large blob", Unit: "MiB/s", Large: true, run: pullFirst},
+	{Key: "pull", Title: "pull it again", Unit: "MiB/s", Large: true, run: pull},
+	{Key: "pull-four", Title: "pull it again, four clients", Unit: "MiB/s", Large: true, run: pullFour},
+	{Key: "pull-quarters", Title: "pull its quarters again, four at once", Unit: "MiB/s", Large: true, run: pullQuarters},
+	{Key: "ranges-first", Title: "first pull in ranges, one client", Unit: "MiB/s", Large: true, run: firstRanges},
+	{Key: "ranges", Title: "the same ranges again", Unit: "MiB/s", Large: true, run: ranges},
 	{Key: "open-ranges", Title: "open ranges of it that are closed early, four clients", Unit: "MiB/s", Large: true, run: openRanges},
 	{Key: "push-small", Title: "push small images, 8 clients", Unit: "images/s", run: pushSmall},
 	{Key: "pull-small", Title: "pull them, 8 clients", Unit: "images/s", run: pullSmall},
@@ -80,21 +83,42 @@ func (b *Bench) large(ctx context.Context) (repo string, _ *Blob, err error) {
 	return repo, blob, b.Client.PushBlob(ctx, repo, blob, 0)
 }
 
-func pull(ctx context.Context, b *Bench) error {
-	const times = 3 // A single pull is too short to measure.
-	return b.pullLarge(ctx, 1, times)
-}
+// repetitions is how often a repeated pull is measured, because a single one is too short.
+const repetitions = 8
 
-func pullFour(ctx context.Context, b *Bench) error { return b.pullLarge(ctx, 4, 4) }
-
-func (b *Bench) pullLarge(ctx context.Context, workers, n int) error {
+func pullFirst(ctx context.Context, b *Bench) error {
 	repo, blob, err := b.large(ctx)
 	if err != nil {
 		return err
 	}
-	return b.measure(ctx, workers, n, float64(blob.Size)/mib, func(ctx context.Context, _ int) error {
+	return b.measure(ctx, 1, 1, float64(blob.Size)/mib, func(ctx context.Context, _ int) error {
 		return b.Client.PullBlob(ctx, repo, blob)
 	})
+}
+
+func pull(ctx context.Context, b *Bench) error { return b.pullAgain(ctx, 1, 1) }
+
+func pullFour(ctx context.Context, b *Bench) error { return b.pullAgain(ctx, 1, 4) }
+
+func pullQuarters(ctx context.Context, b *Bench) error { return b.pullAgain(ctx, 4, 4) }
+
+// pullAgain measures repeated pulls of n blobs that total Scale.Size bytes, as in a rollout. Each
+// blob has just been pulled once.
+func (b *Bench) pullAgain(ctx context.Context, n, workers int) error {
+	repo := b.repo("large")
+	size := b.Scale.Size / int64(n)
+	blobs := make([]*Blob, n)
+	for i := range blobs {
+		blobs[i] = NewBlob(b.seed("blob", i), size)
+		if err := b.Client.PushBlob(ctx, repo, blobs[i], 0); err != nil {
+			return err
+		}
+	}
+	pullOne := func(ctx context.Context, i int) error { return b.Client.PullBlob(ctx, repo, blobs[i%n]) }
+	if err := all(ctx, n, pullOne); err != nil {
+		return err
+	}
+	return b.measure(ctx, workers, n*repetitions, float64(size)/mib, pullOne)
 }
 
 // pieces divides a blob of Scale.Size bytes into ranges of Scale.Range bytes, and returns the
@@ -107,15 +131,32 @@ func (b *Bench) pieces() []int64 {
 	return offsets
 }
 
+func firstRanges(ctx context.Context, b *Bench) error {
+	repo, blob, err := b.large(ctx)
+	if err != nil {
+		return err
+	}
+	return b.pullRanges(ctx, repo, blob, 1)
+}
+
 func ranges(ctx context.Context, b *Bench) error {
 	repo, blob, err := b.large(ctx)
 	if err != nil {
 		return err
 	}
+	if err := b.Client.PullBlob(ctx, repo, blob); err != nil {
+		return err
+	}
+	return b.pullRanges(ctx, repo, blob, repetitions/2)
+}
+
+// pullRanges measures pulls of all pieces of a blob in a random order, the given number of times.
+func (b *Bench) pullRanges(ctx context.Context, repo string, blob *Blob, times int) error {
 	offsets := b.pieces()
 	rand.New(rand.NewPCG(1, 2)).Shuffle(len(offsets), func(i, j int) { offsets[i], offsets[j] = offsets[j], offsets[i] })
-	return b.measure(ctx, 1, len(offsets), float64(b.Scale.Range)/mib, func(ctx context.Context, i int) error {
-		return b.Client.PullRange(ctx, repo, blob, offsets[i], min(b.Scale.Range, blob.Size-offsets[i]))
+	return b.measure(ctx, 1, times*len(offsets), float64(b.Scale.Range)/mib, func(ctx context.Context, i int) error {
+		offset := offsets[i%len(offsets)]
+		return b.Client.PullRange(ctx, repo, blob, offset, min(b.Scale.Range, blob.Size-offset))
 	})
 }
 
