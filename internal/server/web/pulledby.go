@@ -38,7 +38,7 @@ func (h *Handler) pulledBy(r *route.Request) (*route.Page, error) {
 	case !r.Viewer.MaySeePullers(repository):
 		return nil, route.NewProblem(http.StatusForbidden, "Seeing who has pulled an image requires the audit permission, or pull and delete in its repository.")
 	}
-	image, uses, err := h.trace(r, nil)
+	image, uses, err := h.trace(r, h.opt.Search.Copies, nil)
 	if err != nil {
 		return nil, err
 	}

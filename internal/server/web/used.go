@@ -66,7 +66,7 @@ func (h *Handler) used(r *route.Request) (*route.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	image, uses, err := h.trace(r, a.running)
+	image, uses, err := h.trace(r, h.opt.Search.Uses, a.running)
 	if err != nil {
 		return nil, err
 	}
@@ -119,9 +119,12 @@ func pullable(r *route.Request, all []search.UsedImage) []search.UsedImage {
 	return visible
 }
 
+// usesQuery is search.Index.Uses or search.Index.Copies.
+type usesQuery func(context.Context, digest.Digest, func(repository string) bool, *running.List) (*search.Uses, error)
+
 // trace finds the uses of the requested image, which may be deleted. For an auditor, they include
 // the repositories that the viewer may not pull, because their pullers are visible.
-func (h *Handler) trace(r *route.Request, runs *running.List) (v TracedImage, _ *search.Uses, _ error) {
+func (h *Handler) trace(r *route.Request, find usesQuery, runs *running.List) (v TracedImage, _ *search.Uses, _ error) {
 	v.Repository, v.Tag, v.Digest = inspect.SplitReference(r.PathValue("reference"))
 	if err := h.resolveTraced(r.Context(), &v); err != nil {
 		return v, nil, err
@@ -133,7 +136,7 @@ func (h *Handler) trace(r *route.Request, runs *running.List) (v TracedImage, _ 
 	visible := func(repository string) bool {
 		return r.Viewer.MayPull(repository) || r.Viewer.MaySeePullers(repository)
 	}
-	uses, err := h.opt.Search.Uses(search.Interactive(r.Context(), wait), v.Digest, visible, runs)
+	uses, err := find(search.Interactive(r.Context(), wait), v.Digest, visible, runs)
 	if err != nil {
 		return v, nil, err
 	}

@@ -87,6 +87,12 @@ type ListingIndex struct {
 // image ID d, in the repositories for which visible returns true. Other repositories have no effect
 // on the result. runs may be nil.
 func (x *Index) Uses(ctx context.Context, d digest.Digest, visible func(repository string) bool, runs *running.List) (*Uses, error) {
+	return x.findUses(ctx, d, visible, runs, subjectOf)
+}
+
+func (x *Index) findUses(
+	ctx context.Context, d digest.Digest, visible func(string) bool, runs *running.List, describe func(digest.Digest, []*inventory) *subject,
+) (*Uses, error) {
 	catalog, err := x.records.List(ctx, db.CatalogList)
 	if err != nil {
 		return nil, err
@@ -95,7 +101,7 @@ func (x *Index) Uses(ctx context.Context, d digest.Digest, visible func(reposito
 	if err != nil {
 		return nil, err
 	}
-	s := subjectOf(d, all)
+	s := describe(d, all)
 	uses := &Uses{Platforms: s.platforms, Untraced: s.untraced, IsArtifactConfig: s.isArtifactConfig, IsCatalogDamaged: catalog.Damaged()}
 	for _, in := range all {
 		if err := x.addUses(ctx, uses, s, in, runs); err != nil {

@@ -36,6 +36,10 @@ func TestModelOfUses(t *testing.T) {
 					uses, err := f.Uses(t.Context(), m.Digest, visible, runs)
 					require.NoError(t, err)
 					require.Empty(t, uses.Unsearched)
+					onlyCopies, err := f.Copies(t.Context(), m.Digest, visible, runs)
+					require.NoError(t, err)
+					require.Equal(t, uses.Copies, onlyCopies.Copies)
+					require.Empty(t, onlyCopies.Descendants)
 					copies, descendants := h.Uses(m)
 					requireUses(t, h, copies, uses.Copies, visible, seen)
 					if len(uses.Unread) == 0 {
