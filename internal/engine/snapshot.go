@@ -54,9 +54,9 @@ func (s *DB) position(r *record) (file string, offset uint64) {
 	return file, offset
 }
 
-// File returns the descriptor of the record's segment, which is valid until Close, and the offset of
-// the record's first byte in it. ok is false unless the whole record lies there in one piece. The
-// engine never overwrites these bytes.
+// File returns the descriptor of the record's segment, which is valid until Close, and the offset
+// of the record's first byte in it. ok is false unless the whole record lies there in one piece.
+// The engine never overwrites these bytes.
 func (p *Snapshot) File() (fd uintptr, offset int64, ok bool) {
 	if len(p.rec.extents) != 1 || p.rec.extents[0].n != p.rec.info.Size {
 		return 0, 0, false

@@ -99,8 +99,8 @@ func (w *openWatcher) count() uint64 {
 	}
 }
 
-// isPrivate reports whether fd is the file's only descriptor. The answer holds only if count returns
-// the same number before and after the call.
+// isPrivate reports whether fd is the file's only descriptor. The answer holds only if count
+// returns the same number before and after the call.
 func (w *openWatcher) isPrivate(fd uintptr, id fileID) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -119,8 +119,8 @@ func (w *openWatcher) isPrivate(fd uintptr, id fileID) bool {
 	return true
 }
 
-// probe watches a file until it is removed, and then tries a write lease, which Linux grants only if
-// the file has no other descriptor or mapping. A lease that was kept would block other programs.
+// probe watches a file until it is removed, and then tries a write lease, which Linux grants only
+// if the file has no other descriptor or mapping. A lease that was kept would block other programs.
 func (w *openWatcher) probe(fd uintptr) bool {
 	if !Supports(fd) {
 		return false

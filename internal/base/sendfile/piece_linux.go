@@ -19,8 +19,9 @@ type Piece struct {
 // Len returns the number of bytes that have yet to be sent.
 func (p *Piece) Len() int64 { return p.left }
 
-// SendTo sends as much of the piece as the socket takes at once. If bytes remain, it waits until the
-// socket has room again, but does not send them, so that the caller can let other work go first.
+// SendTo sends as much of the piece as the socket takes at once. If bytes remain, it waits until
+// the socket has room again, but does not send them, so that the caller can let other work go
+// first.
 //
 // It returns the number of bytes that were sent, also with ErrDeclined or an error of the socket.
 func (p *Piece) SendTo(socket syscall.RawConn) (int64, error) {

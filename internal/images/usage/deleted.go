@@ -142,7 +142,8 @@ func (f *deletedFinder) result() []DeletedImage {
 }
 
 // checkManifests finds the deleted manifests and tags in a batch of garbage collection reviews.
-// Nearly all manifests are live and have all their tags, which a few reads show for the whole batch.
+// Nearly all manifests are live and have all their tags, which a few reads show for the whole
+// batch.
 func (f *deletedFinder) checkManifests(ctx context.Context, reviews []db.Review) error {
 	keys := make([]string, len(reviews))
 	for i, review := range reviews {

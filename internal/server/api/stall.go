@@ -92,8 +92,8 @@ func (w *response) Write(p []byte) (n int, err error) {
 // CanSend implements sendfile.Sender.
 func (w *response) CanSend() bool { return sendfile.SenderOf(w.ResponseWriter) != nil }
 
-// Send implements sendfile.Sender. It waits for the client at most once, so a slow client's deadline
-// is extended as often as in Write.
+// Send implements sendfile.Sender. It waits for the client at most once, so a slow client's
+// deadline is extended as often as in Write.
 func (w *response) Send(p *sendfile.Piece) (int64, error) {
 	w.WriteHeader(cmp.Or(w.first, http.StatusOK))
 	if w.err != nil {

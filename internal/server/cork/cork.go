@@ -5,7 +5,8 @@
 // connection is corked, it collects such parts, as with the socket option TCP_CORK. It is corked
 // only during one Write of a handler, so no data is delayed beyond that call.
 //
-// Without TLS, a response can also take its bytes straight from the page cache; see package sendfile.
+// Without TLS, a response can also take its bytes straight from the page cache; see package
+// sendfile.
 package cork
 
 import (
