@@ -7,7 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/distribution/distribution/v3"
 	"github.com/distribution/distribution/v3/registry/storage"
+	"github.com/distribution/distribution/v3/registry/storage/cache/memory"
+	"github.com/distribution/reference"
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
@@ -189,6 +192,26 @@ func TestListingOfAnUnreadableFileNeedsConsent(t *testing.T) {
 		require.Error(m.t, m.refusal())
 		m.check(fsck.Scrub, fsck.Options{Consent: check.DiscardUnreadable}, crash{})
 		require.NoError(m.t, m.refusal())
+	})
+}
+
+// After the deletion of a damaged layer, the descriptor cache must not claim that it exists.
+func TestDeletionCachesNoDamagedBlob(t *testing.T) {
+	onGroups(t, newHost(t), func(m *model) {
+		ctx, layer := m.t.Context(), digest.FromBytes(layers[1])
+		m.serving(func() { require.True(m.t, m.pushBlob("app", layers[1], 1)) })
+		m.damage("file:"+at(layer), 3, 0.5)
+		m.serving(func() {
+			registry, err := storage.NewRegistry(ctx, m.host, storage.EnableDelete, storage.BlobDescriptorCacheProvider(memory.NewInMemoryBlobDescriptorCacheProvider(10)))
+			require.NoError(m.t, err)
+			name, err := reference.WithName("app")
+			require.NoError(m.t, err)
+			repository, err := registry.Repository(ctx, name)
+			require.NoError(m.t, err)
+			require.NoError(m.t, repository.Blobs(ctx).Delete(request{ctx, http.MethodDelete}, layer))
+			_, err = registry.BlobStatter().Stat(ctx, layer)
+			require.ErrorIs(m.t, err, distribution.ErrBlobUnknown)
+		})
 	})
 }
 

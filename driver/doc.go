@@ -17,7 +17,7 @@
 //
 // # Modes
 //
-// The factory selects the [Mode] by its context. Distribution's registry passes an [net/http.Handler],
+// The factory selects the [Mode] by its context. Distribution's registry passes an http.Handler,
 // and gets [Serve]. Any other caller, such as Distribution's garbage-collect, gets [Collect] and no
 // background work. A collection therefore deletes only garbage, or fails: it needs every group, and
 // stops at a damaged file or listing with an error that names the remedy.

@@ -342,9 +342,11 @@ func (d *fileDriver) Stat(ctx context.Context, p string) (storagedriver.FileInfo
 		switch {
 		case err == nil && info.Open:
 			err = driverfs.ErrUnfinished
-		case err == nil && info.Quarantined && method(ctx) != http.MethodDelete:
-			// Distribution deletes only what it finds, and the deletion of a damaged blob's link
-			// lets collections run again.
+		case err == nil && info.Quarantined && method(ctx) == http.MethodDelete:
+			// The deletion of a damaged blob's link lets collections run again, but Distribution
+			// deletes only what it finds. The invalid size keeps the blob out of its caches.
+			info.Size = -1
+		case err == nil && info.Quarantined:
 			err = d.damaged(p)
 		}
 		if err == nil && !info.Dir {

@@ -76,8 +76,8 @@ func (m *model) do(op operation, c crash) (crashed bool) {
 	return p.crashed
 }
 
-// verify checks that the site has and lists the images that it must have. From then on, it must
-// also keep all other images that it has.
+// verify checks that the site has the images that it must have. From then on, it must also keep
+// all other images that it has.
 func (m *model) verify() {
 	m.serving(func() {
 		have := m.pullAll()
@@ -143,8 +143,7 @@ func (m *model) repair(key string) {
 	m.check(fsck.Scrub, fsck.Options{}, crash{}) // Scrub quarantines a layer with a lost chunk.
 	report, _ := m.check(fsck.Fsck, fsck.Options{}, crash{})
 	if slices.ContainsFunc(report.Findings, func(f check.Finding) bool { return f.Problem == check.DamagedDirectory && !f.Repaired }) {
-		// Earlier damage has left an unreadable tombstone, which may be a file that the listing
-		// hides.
+		// Earlier damage has left an unreadable tombstone, which the listing may hide.
 		require.Contains(m.t, fmt.Sprint(report.Findings), "repair --accept-loss")
 		m.check(fsck.Scrub, fsck.Options{Consent: check.DiscardUnreadable}, crash{})
 	}
@@ -320,8 +319,7 @@ func TestAnswersEqualThoseOfFilesystem(t *testing.T) {
 			oracle := newSite(m.t, h)
 			oracle.oracle = filesystem.New(filesystem.DriverParameters{RootDirectory: m.t.TempDir(), MaxThreads: 100})
 			r := rand.New(rand.NewPCG(seed, uint64(len(m.groups.Groups()))))
-			// A fault of the filesystem driver: it fails to collect or to purge in an empty
-			// registry.
+			// The filesystem driver fails to collect or to purge in an empty registry.
 			op := randomPush(r)
 			for range 20 {
 				require.Equal(m.t, oracle.answersTo(op), m.answersTo(op), op.name)

@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
-// In Distribution's layout, --now removes deleted blobs, but no uploads or unreferenced blobs.
+// In Distribution's layout, --now removes deleted blobs, but no upload or unreferenced blob.
 func TestCollectionNowInDistributionsLayout(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

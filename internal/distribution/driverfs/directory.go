@@ -213,8 +213,7 @@ func (fs *FS) unlink(ctx context.Context, p string, ts format.Timestamp) error {
 }
 
 // ReadJournal reads the journal of a directory from a majority of the groups. The result includes
-// deleted names, and is empty for a missing directory. With ErrIncomplete, it has the valid
-// entries.
+// deleted names, and is empty for a missing directory. With ErrIncomplete, it is partial.
 //
 // Unlike List, it bypasses the cache and starts no background repair. The caller can therefore
 // remove the journal afterwards without the risk that a repair recreates it.

@@ -38,6 +38,24 @@ func syncAll(t *testing.T, groups *kvtest.Mem) (all []check.Finding) {
 	return all
 }
 
+// The only intact replica of a list has missed the entry that the others have lost.
+func TestScrubKeepsDamageOfAMajority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		groups := kvtest.NewMem(1, 2, 3)
+		r := newStore(t, groups)
+		require.NoError(t, r.Append(t.Context(), "users:x", format.Add("a", r.Now())))
+		groups.SetDown(3, true)
+		require.NoError(t, r.Append(t.Context(), "users:x", format.Add(string(make([]byte, 200)), r.Now())))
+		require.NoError(t, r.Close())
+		groups.SetDown(3, false)
+		groups.Damage(1, "users:x")
+		groups.Damage(2, "users:x")
+		require.Contains(t, fmt.Sprint(syncAll(t, groups)), "too few groups have an intact replica")
+		_, err := newStore(t, groups).List(t.Context(), "users:x")
+		require.ErrorIs(t, err, store.ErrListDamaged)
+	})
+}
+
 // Checker.Sync, which the "scrub" command runs, also covers lists and records outside the directory
 // tree. It copies them to a new group, and repairs their damaged replicas.
 func TestScrubOfUnlistedRecords(t *testing.T) {
