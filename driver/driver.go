@@ -454,6 +454,9 @@ func (d *fileDriver) Delete(ctx context.Context, p string) error {
 		}
 		return distributionError(p, d.deleteUpload(ctx, u.Session))
 	}
+	if err := d.condemn(ctx, p); err != nil {
+		return err
+	}
 	return distributionError(p, d.fs.Delete(ctx, p))
 }
 

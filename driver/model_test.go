@@ -30,6 +30,8 @@ import (
 type model struct {
 	*site
 	want pulls
+	// sweepIsPending means that an interrupted collection may still remove untagged images.
+	sweepIsPending bool
 }
 
 // onGroups plays a scenario in virtual time, on one group and on three groups.
@@ -42,12 +44,13 @@ func onGroups(t *testing.T, h *host, play func(m *model)) {
 	}
 }
 
-func (m *model) clone() *model { return &model{m.site.clone(), maps.Clone(m.want)} }
+func (m *model) clone() *model { return &model{m.site.clone(), maps.Clone(m.want), m.sweepIsPending} }
 
 // run attempts an operation, and updates what the site must have, but does not look at the site.
 func (m *model) run(op operation, c crash) (succeeded bool, p *process) {
 	m.t.Logf("%s, crash %v", op.name, c)
 	succeeded, p = m.attempt(op, c)
+	m.sweepIsPending = m.sweepIsPending || (op.collects && p.crashed && c.stored != 0)
 	if op.mayChange != nil {
 		maps.DeleteFunc(m.want, op.mayChange)
 	}
@@ -64,6 +67,10 @@ func (m *model) do(op operation, c crash) (crashed bool) {
 	require.True(m.t, succeeded || p.crashed, "%s has failed", op.name)
 	if op.collects && strings.Contains(op.name, "--dry-run=true") && len(m.groups.Groups()) == 1 {
 		require.Empty(m.t, p.writes, "a dry run has written")
+	}
+	if replaces := existed || op.deleted != (ref{}); replaces && p.crashed && c.stored != 0 {
+		// A failed request may take effect whenever a minority's write spreads, so spread it now.
+		m.check(fsck.Scrub, fsck.Options{}, crash{})
 	}
 	m.verify()
 	if existed && !succeeded {
@@ -85,6 +92,7 @@ func (m *model) verify() {
 			require.NotEmpty(m.t, have[r], "%s is lost", r)
 			require.Equal(m.t, parts[0], have[r][0], "%s has changed", r)
 		}
+		maps.DeleteFunc(have, func(r ref, _ []digest.Digest) bool { return m.sweepIsPending && !r.isTag() && m.want[r] == nil })
 		m.want = have
 	})
 }
@@ -275,6 +283,27 @@ func (m *model) survivesCrash(op operation, c crash) bool {
 	require.True(m.t, succeeded, "the collection has failed")
 	m.verifyNoLeak()
 	return p.crashed
+}
+
+// A push may find a file whose deletion by an interrupted collection has reached only one group.
+func TestPushAfterEveryCrashOfACollection(t *testing.T) {
+	longtest.Skip(t)
+	onGroups(t, newHost(t), func(m *model) {
+		garbage := image{"app", 0}
+		m.do(pushOf(garbage, "v1"), crash{})
+		m.do(pushOf(image{"app", 1}, "v1"), crash{})
+		for before, crashed := 1, true; crashed; before++ {
+			for _, group := range m.groups.Groups() {
+				m := m.clone()
+				_, p := m.run(fullCollection, crash{before, group})
+				crashed = p.crashed
+				m.do(pushOf(garbage, "v2"), crash{})
+				m.check(fsck.Scrub, fsck.Options{}, crash{})
+				m.run(nextDay, crash{})
+				m.do(fullCollection, crash{})
+			}
+		}
+	})
 }
 
 // kindOf removes the digests, IDs, and numbers from a key.

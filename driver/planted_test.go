@@ -24,6 +24,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		{"a damaged record is missing", "errors.go", "d.mode != Collect", "OLD || BUG", damage, "is lost"},
 		{"a damaged listing is complete", "driver.go", "if d.mode == Collect", "OLD && !BUG", damage, "is lost"},
 		{"a collection renews", "renew.go", "d.mode != Serve", "(OLD && !BUG)", model, "a dry run has written"},
+		{"a collection condemns nothing", "renew.go", "d.mode != Collect", "OLD || BUG", "TestPushAfterEveryCrashOfACollection", "is lost"},
 		{"scrub removes the mark of damage", "../internal/store/check/sync_log.go", "if !repairable", "OLD && !BUG", damage, "is lost"},
 		{"a rebuild restores no names", files + "check_listings.go", "j.restored.Apply(e)", "if !BUG { OLD }", damage, "is lost"},
 		{"a damaged link stays", files + "check_dir.go", "c.opt.Derive == nil", "OLD || BUG", damage, "has failed"},

@@ -3,6 +3,7 @@ package driver
 import (
 	"context"
 	"net/http"
+	"path"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
@@ -23,7 +24,8 @@ const RenewAfter = time.Hour
 // renewFound renews the timestamp of a file that a push relies on, if necessary. If the renewal
 // fails, the push must fail.
 func (d *fileDriver) renewFound(ctx context.Context, p string, info driverfs.Info) error {
-	if d.mode != Serve || !collectable(p) || d.now().Sub(info.Written.Time()) < RenewAfter {
+	isSafe := !info.Condemned && d.now().Sub(info.Written.Time()) < RenewAfter
+	if d.mode != Serve || !collectable(p) || isSafe {
 		return nil
 	}
 	switch method(ctx) {
@@ -41,6 +43,20 @@ func (d *fileDriver) renewFound(ctx context.Context, p string, info driverfs.Inf
 		return nil
 	}
 	return d.fs.Renew(ctx, p)
+}
+
+// condemn precedes a collection's deletion of p. If that deletion is interrupted, a later push that
+// finds the file renews it, instead of losing it to a tombstone in a minority of the groups.
+func (d *fileDriver) condemn(ctx context.Context, p string) error {
+	if d.mode != Collect || len(d.store.Groups().IDs) == 1 {
+		return nil
+	}
+	for _, file := range []string{p, path.Join(p, distpath.Data), path.Join(p, distpath.Link)} {
+		if collectable(file) {
+			return d.fs.Condemn(ctx, file)
+		}
+	}
+	return nil
 }
 
 func method(ctx context.Context) string {

@@ -43,6 +43,7 @@ type Info struct {
 	// Quarantined means that no group has an intact copy of the file, so the file cannot be read;
 	// see ErrQuarantined.
 	Quarantined bool
+	Condemned   bool // a deletion has begun; see FS.Condemn
 	Size        int64
 	Mtime       format.Timestamp // the modification time of a file; zero for a directory
 	// Written is the time of the file's last write or Renew: the later of Mtime and the record's
@@ -51,7 +52,10 @@ type Info struct {
 }
 
 func infoOf(r *format.Record) Info {
-	return Info{Path: r.Name, Open: r.State == format.StateOpen, Quarantined: r.State == format.StateQuarantined, Size: r.Size(), Mtime: r.Mtime, Written: r.Changed()}
+	return Info{
+		Path: r.Name, Open: r.State == format.StateOpen, Quarantined: r.State == format.StateQuarantined, Condemned: isCondemned(r),
+		Size: r.Size(), Mtime: r.Mtime, Written: r.Changed(),
+	}
 }
 
 // Stat describes a file, finished or not, or a directory.

@@ -29,6 +29,10 @@ func (fs *FS) Renew(ctx context.Context, p string) error {
 		if err := fs.precede(rec.Changed(), ts, p); err != nil {
 			return err
 		}
+		if isCondemned(rec) {
+			rec.Timestamp, rec.Mtime = ts, ts
+			return fs.writeListed(ctx, rec)
+		}
 		rec.Timestamp, rec.Mtime = rec.Timestamp.Next(), ts
 		if err := fs.relist(ctx, rec, 0); err != nil {
 			return err
@@ -45,6 +49,31 @@ func (fs *FS) Renew(ctx context.Context, p string) error {
 		return fs.groups.WriteRecord(ctx, rec)
 	})
 }
+
+// Condemn announces the deletion of a finished file, which stays readable. An interrupted deletion
+// can leave its tombstone in a minority of the groups, from where it takes effect at any later
+// time. The announcement tells a reader of the other groups so, and makes Renew write a version
+// that wins over that tombstone.
+func (fs *FS) Condemn(ctx context.Context, p string) error {
+	rec, err := fs.groups.ReadRecord(ctx, p)
+	if err != nil {
+		return pathError("delete", p, err)
+	}
+	if !rec.Exists() || rec.State != format.StateLive {
+		return nil
+	}
+	rec.Timestamp = rec.Timestamp.Next()
+	rec.Mtime = condemnedMtime
+	if err := fs.groups.WriteRecord(ctx, rec); err != nil {
+		return pathError("delete", p, err)
+	}
+	return nil
+}
+
+// condemnedMtime marks a file for Condemn, in a way that earlier versions can read.
+const condemnedMtime = 1
+
+func isCondemned(rec *format.Record) bool { return rec.Mtime == condemnedMtime }
 
 // DeleteOlder deletes the file p, or each file below the directory p, unless the file was written
 // or renewed at or after ts. It returns true if nothing remains. Even then, a concurrent Renew may
