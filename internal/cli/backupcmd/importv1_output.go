@@ -63,6 +63,6 @@ func printImport(w io.Writer, r *importv1.Report, quiet bool) {
 		fmt.Fprintf(w, "layers: %d converted (%s read, %s written), %d known, %d failed\n", l.Converted, cli.Size(l.Read), cli.Size(l.Written), l.Known, l.Failed)
 	}
 	if private := r.PrivateRepositories(); len(private) > 0 {
-		fmt.Fprintf(w, "private in the old registry: %s; in the new one, every user with access can pull them (see auth in its configuration)\n", strings.Join(private, ", "))
+		fmt.Fprintf(w, "private in the old registry: %s; once they are imported, every user with access can pull them (see auth in its configuration)\n", strings.Join(private, ", "))
 	}
 }
