@@ -56,8 +56,8 @@ var examplePlaces = map[string]string{
 	"groups_direct":                  "auth: {oidc: [{name: example, issuer: 'https://gitlab.com', audience: a, claims: {%s}}]}",
 	"signin scopes user groups":      "auth: {oidc: [{name: example, issuer: 'https://example.com', audience: a, %s}]}",
 	"config parallelPods auth.teams": helmValues,
-	"fullnameOverride envFrom extraVolumes admins scanner cluster cluster.replicas persistence secretHooks scanner.with": helmValues,
-	"apiVersion imagePullPolicy serializeImagePulls on mirrors id_tokens teams registry.example.com":                     otherProgram,
+	"fullnameOverride envFrom extraVolumes admins scanner scanner.with cluster cluster.replicas persistence secretHooks scanner.with": helmValues,
+	"apiVersion imagePullPolicy serializeImagePulls on mirrors id_tokens teams registry.example.com":                                  otherProgram,
 }
 
 // pagePrerequisites holds the settings that a page expects besides those of the guide.

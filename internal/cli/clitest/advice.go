@@ -30,7 +30,7 @@ var (
 	commandStart = regexp.MustCompile("((?:[\"'`]|\\b(?:[Rr]un|see|with) )elliptics-registry |\\b[Rr]un [\"`])|\\b(?:[Rr]un|see|with|use) |[\"`]")
 	commandWord  = regexp.MustCompile(`^(?:--)?[A-Za-z][A-Za-z0-9-]*`)
 	// otherPrograms lists the other programs whose commands appear in messages and runbooks.
-	otherPrograms = []string{"aws", "chown", "docker", "helm", "make", "systemctl"}
+	otherPrograms = []string{"aws", "chown", "docker", "helm", "make", "systemctl", "trivy"}
 )
 
 // AdviceIn returns the commands that a text names.

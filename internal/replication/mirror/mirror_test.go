@@ -47,8 +47,9 @@ func TestPullOnce(t *testing.T) {
 	require.Equal(t, []string{"HEAD team/app/manifests/v1"}, o.takeRequests())
 	o.setFault(dropsConnection)
 	pull()
+	require.NotEmpty(t, o.takeRequests()) // The transport repeats the request on each idle connection.
 	pull()
-	require.LessOrEqual(t, len(o.takeRequests()), 2, "an unreachable upstream is not queried repeatedly")
+	require.Empty(t, o.takeRequests(), "an unreachable upstream is not queried repeatedly")
 	require.Positive(t, m.Stats().Stale)
 	m.refused("team/app/manifests/v2", http.StatusBadGateway, "UNAVAILABLE")
 	m.refused("team/app/blobs/"+digest.FromString("other").String(), http.StatusBadGateway, "UNAVAILABLE")

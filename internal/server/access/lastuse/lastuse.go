@@ -108,7 +108,7 @@ func (l *List) Read(ctx context.Context) (func(id string) time.Time, error) {
 	stored, err := l.records.List(ctx, l.name)
 	return func(id string) time.Time {
 		last, ok := stored.Get(id)
-		if !ok {
+		if !ok || last.Dropped() {
 			return time.Time{}
 		}
 		return time.Unix(int64(last.Size)*secondsInDay, 0).UTC()
