@@ -74,12 +74,10 @@ func (e *Error) Unwrap() error { return e.Err }
 // groups to satisfy the checker. Otherwise, it returns RetryIdempotent if some group may already
 // have executed the request, and RetrySafe if no group has executed it.
 func Retry(err error) wire.Retry {
-	var all *GroupsError
-	if errors.As(err, &all) {
+	if all, ok := errors.AsType[*GroupsError](err); ok {
 		return all.retry()
 	}
-	var s wire.Status
-	if errors.As(err, &s) {
+	if s, ok := errors.AsType[wire.Status](err); ok {
 		return s.Retry()
 	}
 	return wire.RetryNever

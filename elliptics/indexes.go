@@ -116,8 +116,7 @@ func (s *Session) indexRequest(ctx context.Context, op string, key Key, group ui
 // withKey sets the key in an error to the key that the caller passed. The failed request was for an
 // index table, whose key would mean nothing to the caller.
 func withKey(key Key, err error) error {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		e.Key = key
 	}
 	return err

@@ -34,8 +34,7 @@ func (c *client) requireClosed() {
 	c.t.Helper()
 	require.NoError(c.t, c.nc.SetReadDeadline(time.Now().Add(20*time.Second)))
 	_, err := io.Copy(io.Discard, c.nc)
-	var timeout net.Error
-	if errors.As(err, &timeout) {
+	if timeout, ok := errors.AsType[net.Error](err); ok {
 		require.False(c.t, timeout.Timeout(), "the connection is still open")
 	}
 }

@@ -54,8 +54,7 @@ func iterate(r *request) wire.Status {
 	defer w.keepAlive()()
 	for _, rg := range ranges {
 		if err := w.iterateRange(rg); err != nil {
-			var s wire.Status
-			if errors.As(err, &s) {
+			if s, ok := errors.AsType[wire.Status](err); ok {
 				return s
 			}
 			return r.conn.node.statusOf(r, err)

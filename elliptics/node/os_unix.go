@@ -31,8 +31,7 @@ func withOwner(dir string, user int, err error) error {
 	if !errors.Is(err, fs.ErrPermission) || user == 0 {
 		return err
 	}
-	var file *fs.PathError
-	if errors.As(err, &file) && file.Path != "" {
+	if file, ok := errors.AsType[*fs.PathError](err); ok && file.Path != "" {
 		dir = file.Path
 	}
 	for at := filepath.Clean(dir); ; at = filepath.Dir(at) {

@@ -96,15 +96,9 @@ type Status struct {
 	// uploaded again. Unless it is "", Snapshot may be incomplete.
 	MissingObjects string `json:"missing_objects,omitempty"`
 	// The first items that cannot be backed up.
-	//
-	// Problems lists the first few manifests, tags, or other data that cannot be backed up.
-	// ProblemCount is the total number of such problems.
 	Problems     []images.Problem `json:"problems,omitempty"`
 	ProblemCount int              `json:"problem_count"` // the number of all such items, which can exceed the length of problems
 	// The branches of other copies of the registry.
-	//
-	// OpenBranches lists the branches of snapshots that other copies of the registry have written
-	// to the bucket, and that have not been superseded.
 	OpenBranches []string `json:"open_branches,omitempty"`
 	// SupersededBranches lists the superseded branches that have snapshots outside this registry's
 	// own history. The newest snapshots of such a branch stay until an operator drops them.

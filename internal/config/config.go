@@ -243,8 +243,7 @@ func parse(path string, text []byte, environ []string, complete func(*yaml.Node)
 // inFile adds the file name to each mistake.
 func inFile(path string, err error) error {
 	var m mistakes
-	var syntax *yamldoc.Error
-	if errors.As(err, &syntax) {
+	if syntax, ok := errors.AsType[*yamldoc.Error](err); ok {
 		m = mistakes{{line: syntax.Line, text: syntax.Text}}
 	} else if !errors.As(err, &m) {
 		m = mistakes{{text: err.Error()}}

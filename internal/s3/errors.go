@@ -63,8 +63,7 @@ func (c *client) explain(ctx context.Context, permission, key string, err error)
 	if err == nil {
 		return nil
 	}
-	var credentials credentialsError
-	if errors.As(err, &credentials) {
+	if credentials, ok := errors.AsType[credentialsError](err); ok {
 		return &requestError{text: credentials.Error()}
 	}
 	var response minio.ErrorResponse

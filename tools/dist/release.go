@@ -121,8 +121,7 @@ func (r *release) tag() string {
 func output(command string, args ...string) (string, error) {
 	b, err := exec.Command(command, args...).Output()
 	if err != nil {
-		var exit *exec.ExitError
-		if errors.As(err, &exit) {
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 			err = fmt.Errorf("%w: %s", err, bytes.TrimSpace(exit.Stderr))
 		}
 		return "", fmt.Errorf("%s %s: %w", command, strings.Join(args, " "), err)

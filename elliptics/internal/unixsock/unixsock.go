@@ -32,8 +32,7 @@ func Dial(ctx context.Context, path string) (net.Conn, error) {
 	if err != nil {
 		// Put the original path into the error, because the shortened path would mean nothing to
 		// the user.
-		var op *net.OpError
-		if errors.As(err, &op) {
+		if op, ok := errors.AsType[*net.OpError](err); ok {
 			op.Addr = addr(path)
 		}
 		return nil, err

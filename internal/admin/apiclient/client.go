@@ -88,8 +88,7 @@ const notTheAPI = "the response is not from the JSON API; check the URL, its sch
 
 // Status returns the HTTP status of an *Error, and 0 for any other error.
 func Status(err error) int {
-	var response *Error
-	if errors.As(err, &response) {
+	if response, ok := errors.AsType[*Error](err); ok {
 		return response.Status
 	}
 	return 0

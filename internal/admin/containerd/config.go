@@ -65,8 +65,7 @@ func ReadConfig(ctx context.Context, file string) (Config, error) {
 	ctx, cancel := context.WithTimeout(ctx, dumpTimeout)
 	defer cancel()
 	dump, err := exec.CommandContext(ctx, "containerd", args...).Output()
-	var failed *exec.ExitError
-	if errors.As(err, &failed) && len(failed.Stderr) > 0 {
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok && len(failed.Stderr) > 0 {
 		return Config{}, fmt.Errorf("containerd config dump: %s", strings.Join(strings.Fields(string(failed.Stderr)), " "))
 	}
 	if err != nil {

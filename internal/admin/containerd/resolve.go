@@ -207,8 +207,7 @@ func explainTransportError(err error) error {
 	case errors.As(err, &plain), errors.Is(err, http.ErrSchemeMismatch):
 		return errors.New("does not use TLS: write http:// before its name")
 	}
-	var request *url.Error
-	if errors.As(err, &request) {
+	if request, ok := errors.AsType[*url.Error](err); ok {
 		err = request.Err
 	}
 	return fmt.Errorf("cannot be queried: %w", err)

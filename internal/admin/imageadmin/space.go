@@ -66,8 +66,6 @@ type EvictedSpace struct {
 type MirroredSpace struct {
 	Bytes int64 `json:"bytes"` // the size of the cached images, counting shared layers once
 	// The limit in bytes.
-	//
-	// The cache's size limit (mirror.space); absent if there is none.
 	Space int64 `json:"space,omitempty"`
 }
 

@@ -98,8 +98,7 @@ func (im *Importer) convertStream(ctx context.Context, l *layer, img *v1.Image, 
 	if err == nil {
 		state, err = l.check(c, sum)
 	}
-	var content errContent
-	if errors.As(err, &content) {
+	if content, ok := errors.AsType[errContent](err); ok {
 		err = l.damage("%w", content.err)
 	}
 	if err != nil {

@@ -166,8 +166,7 @@ func listTar(stream io.Reader) (c contents, err error) {
 			return c, nil
 		}
 		if err != nil {
-			var s stepError
-			if errors.As(err, &s) {
+			if s, ok := errors.AsType[stepError](err); ok {
 				return c, s
 			}
 			return c, fmt.Errorf("cannot read the tar archive after %d entries: %w", c.entries, err)

@@ -71,8 +71,6 @@ type Invitation struct {
 	URL     string    `json:"url"` // the secret link, which cannot be shown again
 	Expires time.Time `json:"expires"`
 	// The rules and the home that come with the name.
-	//
-	// Warnings say what the user gets because of the name alone.
 	Warnings []string `json:"warnings,omitempty"`
 	// Permissions lists everything that the user will be allowed.
 	Permissions []policy.Permission `json:"permissions,omitempty"`

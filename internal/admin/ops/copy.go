@@ -20,9 +20,6 @@ type CopyRequest struct {
 	DryRun      bool   `json:"dry_run,omitempty"` // read everything, but write nothing
 	// Write everything but the tag, and set that only if the destination's enforced pull rules
 	// accept the copy for a client without exemptions. A refusal gets 409, and an open verdict 202.
-	//
-	// IfAccepted writes everything but the tag, and sets that only if the destination's enforced
-	// pull rules accept the copy for a client without exemptions. See Copied.Waiting.
 	IfAccepted bool `json:"if_accepted,omitempty"`
 	// A digest. The request gets 409 if the tag has an image other than this one, or the copy
 	// itself.

@@ -53,9 +53,6 @@ type Token struct {
 	Ended       bool `json:"ended,omitempty"`
 	ExpiresSoon bool `json:"expires_soon,omitempty"` // it expires within 14 days
 	// Says where it does not agree with the access rules.
-	//
-	// Warnings describe mismatches between the token and the access rules, such as a permission
-	// that no rule gives to the token's owner.
 	Warnings []string `json:"warnings,omitempty"`
 }
 

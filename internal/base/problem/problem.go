@@ -74,9 +74,6 @@ type Problem struct {
 	Code     string   `json:"code"`
 	Severity Severity `json:"severity"` // either warning or critical, or notice in the list of notices
 	// The machines of a cluster that have reported the problem.
-	//
-	// Machines names the members of a cluster that have reported the problem. It is empty for a
-	// problem of the whole registry.
 	Machines []string `json:"machines,omitempty"`
 	Cause    string   `json:"cause"`
 	Remedy   string   `json:"remedy"`

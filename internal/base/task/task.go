@@ -79,9 +79,6 @@ type Status struct {
 	Failures    uint64    `json:"failures"`
 	LastSuccess time.Time `json:"last_success,omitzero"`
 	// Absent unless the task is failing.
-	//
-	// FailingSince is the time of the first failure after LastSuccess, and Error is the cause of
-	// the latest failure. Both are zero unless the task is failing.
 	FailingSince time.Time `json:"failing_since,omitzero"`
 	// The cause of the latest failure. Absent unless the task is failing.
 	Error string `json:"error,omitempty"`

@@ -104,8 +104,6 @@ type Recovery struct {
 	Time     time.Time   `json:"time"` // when the recovery finished
 	Snapshot layout.Name `json:"snapshot"`
 	// The time of the snapshot.
-	//
-	// Taken is when the restored snapshot was taken. The changes after that time were lost.
 	Taken time.Time `json:"taken"`
 	// The first images that were left out.
 	//
@@ -114,9 +112,6 @@ type Recovery struct {
 	Problems     []images.Problem `json:"problems,omitempty"`
 	ProblemCount int              `json:"problem_count"`
 	// Whether the previous registry is known not to have stopped in order.
-	//
-	// Unclean means that the previous registry had not stopped in order, so that changes after
-	// Taken may have existed. It is false if that is unknown.
 	Unclean bool `json:"unclean,omitempty"`
 }
 

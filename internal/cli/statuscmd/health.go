@@ -171,8 +171,7 @@ func askHealth(ctx context.Context, s *config.Settings, path string) (*ready.Con
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		var u *url.Error
-		if errors.As(err, &u) {
+		if u, ok := errors.AsType[*url.Error](err); ok {
 			err = u.Err
 		}
 		return nil, fmt.Errorf("health: no response from %s: %w", address, err)

@@ -15,8 +15,6 @@ import (
 // It is the result of a successful scan of one single-platform image.
 type Report struct {
 	// The scanner's name and version.
-	//
-	// The scanner's name and version, such as "grype 0.110.0".
 	Scanner  string    `json:"scanner" jsonschema:"minLength=1"`
 	Database time.Time `json:"database,omitzero"`                    // when the scanner's database was built
 	Packages []Package `json:"packages" jsonschema:"maxItems=50000"` // all packages, including those without findings

@@ -23,9 +23,6 @@ type Garbage struct {
 	Blobs int   `json:"blobs"`
 	Bytes int64 `json:"bytes"`
 	// In bytes.
-	//
-	// Trash is the size in bytes of the content that was removed, but is kept so that downloads in
-	// progress can finish.
 	Trash int64 `json:"trash"`
 }
 

@@ -8,9 +8,6 @@ package running
 type Receipt struct {
 	Environment Environment `json:"environment"`
 	// The number of references of other registries.
-	//
-	// Others is the number of reported references that belong to other registries. OtherHosts lists
-	// the host names of those registries.
 	Others     int       `json:"others"`
 	OtherHosts []string  `json:"other_hosts"`
 	Denied     []string  `json:"denied"` // the references for which the reporter lacks the permission

@@ -207,9 +207,6 @@ type Environment struct {
 	// for the repository. These references count as running until Confirm is called.
 	Unconfirmed int `json:"unconfirmed"`
 	// The references that are kept for a rollback.
-	//
-	// Departed is the number of references that no longer run, but stay protected for
-	// RollbackPeriod in case the deployment is rolled back.
 	Departed int `json:"departed"`
 }
 

@@ -15,8 +15,6 @@ type Image struct {
 	Tag        string        `json:"tag"`
 	Digest     digest.Digest `json:"digest"`
 	// The digest that clients get meanwhile.
-	//
-	// The image that clients get for the tag until the delay ends.
 	Served digest.Digest `json:"served"`
 	Since  time.Time     `json:"since"` // when this registry first saw the tag with this digest
 	// When the delay ends. The image waits longer if upstream cannot confirm it then.

@@ -51,9 +51,6 @@ type Status struct {
 	Started  time.Time `json:"started,omitzero"` // when the source was first followed
 	Renewed  time.Time `json:"renewed,omitzero"` // when the following process last renewed its lease
 	// The start of the last pass in which nothing failed and nothing was held.
-	//
-	// Synced is the start of the last pass in which everything was copied and no change was held
-	// back.
 	Synced      time.Time `json:"synced,omitzero"`
 	FirstCopied time.Time `json:"first_copied,omitzero"` // the end of the first pass that copied tags and left no download running
 	// Since the following process started.
@@ -79,9 +76,6 @@ type Report struct {
 	Held     int `json:"held"`     // changes that wait for confirmation
 	Problems int `json:"problems"` // incompletely followed repositories, and patterns that match nothing
 	// Repositories that need a login only at the source.
-	//
-	// Public counts the repositories that require a login at the source, but that anyone can pull
-	// from this registry.
 	Public int `json:"public"`
 	// Repositories with downloads that have outlasted a pass.
 	Copying  int `json:"copying"`  // repositories whose downloads were still running when the pass ended

@@ -95,8 +95,7 @@ const guardedTTL = 7 * 24 * time.Hour
 // of the repository's cached images are then checked with upstream. The mark covers the whole
 // repository, because the refusal of a tag does not reveal which digest was refused.
 func (m *Mirror) noteRefusal(repository string, err error) {
-	var failed *remote.Error
-	if errors.As(err, &failed) && failed.Refusal != "" {
+	if failed, ok := errors.AsType[*remote.Error](err); ok && failed.Refusal != "" {
 		m.guarded.Put(repository, struct{}{}, guardedTTL)
 	}
 }

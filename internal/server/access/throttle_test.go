@@ -49,8 +49,7 @@ func (f *fixture) try(t testing.TB, login, address string, forwarded ...string) 
 		r.Header.Set("X-Forwarded-For", forwarded[0])
 	}
 	_, err := f.Authorize(r, nil)
-	var refusal *api.Refusal
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*api.Refusal](err); ok {
 		return refusal.Status
 	}
 	require.NoError(t, err)
@@ -238,8 +237,7 @@ func TestRefusalsDoNotTellUsers(t *testing.T) {
 		hash := []byte(hashed(t, "right"))
 		ask := func(g *throttle, from origin, user, password string, hash []byte) string {
 			err := g.verify(from, attempt{user, password, hash, g.accepted.sum(user, password)})
-			var wait throttledError
-			if errors.As(err, &wait) {
+			if wait, ok := errors.AsType[throttledError](err); ok {
 				return wait.wait.String()
 			}
 			require.ErrorIs(t, err, ErrRefused)

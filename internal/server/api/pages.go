@@ -48,8 +48,7 @@ func (c *call) tags() error {
 		return err
 	}
 	page, more, err := c.h.store.Tags(c.r.Context(), c.route.name, c.query.Get("last"), n)
-	var incomplete Warning
-	if errors.As(err, &incomplete) {
+	if incomplete, ok := errors.AsType[Warning](err); ok {
 		// The OCI specification requires a Warning header to have the warn-code 299 and the
 		// warn-agent "-".
 		c.w.Header().Set("Warning", `299 - `+string(appendText(nil, incomplete.Warning())))

@@ -15,13 +15,9 @@ type Plan struct {
 	Losses  int      `json:"losses"`  // the number of changes that are losses
 	Omitted int      `json:"omitted"` // the number of changes beyond the limit of 5,000
 	// What else the policy may affect.
-	//
-	// NotChecked describes what the policy may affect beyond Changes, in noun phrases.
 	NotChecked []string `json:"not_checked"`
 	Complete   bool     `json:"complete"` // it is false if a missing key or an unreadable record has left a gap
 	// Questionable settings in the policy.
-	//
-	// Warnings are questionable settings in the proposal. Most begin with their key.
 	Warnings []string `json:"warnings"`
 }
 

@@ -36,8 +36,6 @@ type Access struct {
 	// or a token for a robot.
 	MayCreate bool `json:"may_create"`
 	// The secret of a token that a form has just created.
-	//
-	// A new token's secret, which is shown only once.
 	Secret  string     `json:"secret,omitempty"`
 	For     string     `json:"for,omitempty"` // the owner of that token
 	Created ShownToken `json:"-"`

@@ -26,8 +26,6 @@ type Deletion struct {
 	Repository string         `json:"repository"`
 	Images     []DeletedEntry `json:"images"`
 	// The end of the restore period.
-	//
-	// Until is the time until which the images could be restored if they were deleted now.
 	Until time.Time `json:"until"`
 }
 
@@ -41,13 +39,8 @@ type DeletedEntry struct {
 	MovedFrom digest.Digest `json:"-"`
 	Tags      []string      `json:"tags,omitempty"` // all tags that would be deleted
 	// The tag or index that would keep the image.
-	//
-	// Stays names another tag or an index that still refers to the image, and so keeps the image
-	// from being deleted. It is "" if nothing keeps the image.
 	Stays string `json:"stays,omitempty"`
 	// Whether the tag was selected with untag, so that its image stays.
-	//
-	// TagOnly is true if the request asks to delete only the tag, and to keep the image.
 	TagOnly bool     `json:"tag_only,omitempty"`
 	Refused string   `json:"refused,omitempty"` // why it cannot be deleted
 	Running []string `json:"running,omitempty"` // the environments that run what would be deleted
@@ -57,9 +50,6 @@ type DeletedEntry struct {
 type DeleteResult struct {
 	Repository string `json:"repository"`
 	// The selected tags that were deleted.
-	//
-	// Tags and Digests are the selected tags and images that were deleted. Missing lists the
-	// selected ones that did not exist.
 	Tags    []string `json:"tags"`
 	Digests []string `json:"digests"`           // the selected digests that were deleted
 	Missing []string `json:"missing,omitempty"` // the selected tags and digests that did not exist
@@ -81,9 +71,6 @@ type RestoreResult struct {
 	Skipped    []string        `json:"skipped,omitempty"` // the selected tags that were not restored, because they exist
 	Blocked    []digest.Digest `json:"blocked,omitempty"` // the manifests of a repository that were skipped, because they are blocked
 	// The image that a moved tag pointed to before.
-	//
-	// Previous is set if the request has moved a tag back to an earlier image. It is the digest
-	// that the tag pointed to before the request.
 	Previous digest.Digest `json:"previous,omitempty"`
 }
 
@@ -135,8 +122,7 @@ func selection(r *route.Request, form url.Values) (repository string, list []rem
 
 // denied writes a record to the audit log if err is a refusal.
 func (h *Handler) denied(r *route.Request, record access.Record, err error) {
-	var why *route.Problem
-	if errors.As(err, &why) && why.Status == http.StatusForbidden {
+	if why, ok := errors.AsType[*route.Problem](err); ok && why.Status == http.StatusForbidden {
 		r.AuditDenial(record, why.Message)
 	}
 }

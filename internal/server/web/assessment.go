@@ -36,10 +36,6 @@ type Assessment struct {
 	// the registry has never scanned any image.
 	Scan *inspect.ScanStatus `json:"scan,omitempty"`
 	// The status of the first violation. Absent if the repository has no pull rules.
-	//
-	// Verdict summarizes the result of the pull rules. It is "accepted" if the image violates no
-	// rule, and otherwise the status of the first entry in Violations. It is "" if the repository
-	// has no pull rules.
 	Verdict string `json:"verdict,omitempty" jsonschema:"enum=accepted,enum=refused,enum=undecided,enum=upcoming,enum=reported"`
 	// Violations lists the pull rules that the image violates now or will violate soon. It is
 	// computed for a client that is not exempt from the rules.

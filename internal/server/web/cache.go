@@ -65,8 +65,6 @@ type WithdrawnImage struct {
 	Digest          digest.Digest `json:"digest"`
 	RestorableUntil time.Time     `json:"restorable_until,omitzero"` // present if a refusal has removed the image
 	// The platforms of a vanished tag that are cached completely.
-	//
-	// Platforms and Protection describe a vanished tag, as in mirror.LossReport.
 	Platforms []string `json:"platforms,omitempty"`
 	// Absent if eviction treats the image like any other.
 	Protection mirrorcache.Protection `json:"protection,omitempty" jsonschema:"enum=listed,enum=evicted-last"`

@@ -66,8 +66,6 @@ type File struct {
 	Link     string `json:"link,omitempty"`      // the target of a symbolic link
 	HardLink string `json:"hard_link,omitempty"` // the name of the same file that has its size
 	// The position of the layer that has written the path, from 0.
-	//
-	// An index into the image's layers.
 	Layer int `json:"layer"`
 }
 

@@ -21,8 +21,6 @@ type Gone struct {
 	route.Problem
 	Deleted DeletedImage `json:"deleted"`
 	// The restore period has not ended.
-	//
-	// The tag or image can still be restored.
 	MayRestore bool            `json:"may_restore"`
 	Block      *denylist.Entry `json:"-"` // the block that prevents a restore, or nil
 }

@@ -102,8 +102,6 @@ type Image struct {
 	SignsSubject bool `json:"-"`
 
 	// A rule protects the tag.
-	//
-	// A policy rule forbids changing or deleting the tag.
 	Immutable  bool `json:"immutable,omitempty"`
 	MayDelete  bool `json:"may_delete"`
 	MayRestore bool `json:"may_restore"`

@@ -97,9 +97,6 @@ type Repository struct {
 	// Null if it has not been calculated yet.
 	Bytes *int64 `json:"bytes" jsonschema:"nullable"` // the repository's size; nil if it has not been computed yet
 	// The size is a lower bound.
-	//
-	// Partial means that Bytes is a lower bound, because the repository has too many manifests to
-	// read.
 	Partial bool          `json:"partial,omitempty"`
 	Pushed  time.Time     `json:"pushed"`
 	Pulled  *time.Time    `json:"pulled,omitempty"` // the day of the last pull
@@ -107,10 +104,6 @@ type Repository struct {
 	Public  bool          `json:"public,omitempty"` // clients can pull without a login
 	About   inspect.About `json:"-"`
 	// That of the newest tag.
-	//
-	// Assessment describes the image that the tag Newest points to. It is nil if that image cannot
-	// be read, or if the registry has no scans, pull rules, trusted keys, or reports of running
-	// images.
 	Assessment   *Assessment     `json:"assessment,omitempty"`
 	Environments []string        `json:"environments,omitempty"` // the environments in which any image of the repository runs
 	Running      *RunningSummary `json:"running,omitempty"`      // the worst results among the images that run in these environments

@@ -30,8 +30,6 @@ type RepositoryPage struct {
 	// Null if it has not been calculated yet.
 	Bytes *int64 `json:"bytes" jsonschema:"nullable"` // the repository's size; nil if it has not been computed yet
 	// The size is a lower bound.
-	//
-	// Bytes is a lower bound, because the repository has too many manifests to read.
 	Partial bool      `json:"partial,omitempty"`
 	Pushed  time.Time `json:"pushed"`
 	Search  string    `json:"search,omitempty"`

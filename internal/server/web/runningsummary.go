@@ -19,9 +19,6 @@ type RunningSummary struct {
 	Verdict   string               `json:"verdict,omitempty"` // set if an image violates a pull rule
 	Violation *pullrules.Violation `json:"-"`
 	// The number of tags and digests that are missing or unreadable, or come after the first 50.
-	//
-	// Unknown is the number of tags and digests that are missing, unreadable, or beyond
-	// maxSummarized. The other fields say nothing about them.
 	Unknown int `json:"unknown,omitempty"`
 }
 

@@ -34,8 +34,6 @@ type SpacePage struct {
 	Namespaces   []SpaceLine `json:"namespaces"`
 	Repositories []SpaceLine `json:"repositories"` // the largest repositories, largest first
 	// The largest teams that the user may see, largest first.
-	//
-	// Teams lists the size of each team that the viewer may see, largest first.
 	Teams []SpaceLine `json:"teams,omitempty"`
 	// Only administrators get them.
 	//
@@ -50,22 +48,14 @@ type SpacePage struct {
 type SpaceTotal struct {
 	Bytes int64 `json:"bytes"`
 	// The bytes that no image uses.
-	//
-	// Unused is the size in bytes of the data that belongs only to deleted images and unfinished
-	// pushes. Such data is removed automatically.
 	Unused         int64     `json:"unused"`
 	Untagged       int64     `json:"untagged,omitempty"` // the bytes that only untagged images use
 	UntaggedImages int       `json:"untagged_images,omitempty"`
 	FreeBy         time.Time `json:"free_by"` // when garbage collection will have freed the unused bytes
 	// The bytes in the pull-through cache.
-	//
-	// Mirrored is the size in bytes of the images in the pull-through cache. MirrorSpace is the
-	// limit on that size, or 0 if there is no limit.
 	Mirrored    int64 `json:"mirrored,omitempty"`
 	MirrorSpace int64 `json:"mirror_space,omitempty"` // the limit of the cache in bytes
 	// The approximate part of bytes that is only in the bucket.
-	//
-	// Evicted estimates how much of Bytes is stored only in the S3 bucket, and not on the disk.
 	Evicted    int64 `json:"evicted,omitempty"`
 	AuditTrail int64 `json:"audit_trail,omitempty"` // the bytes of the audit trail on the machine that answers
 }
@@ -84,9 +74,6 @@ type SpaceLine struct {
 	UntaggedImages int    `json:"untagged_images,omitempty"`
 	// The bytes that it shares with no other entry that the user may pull, or -1 if that is
 	// unknown.
-	//
-	// Unique is the number of bytes that this repository or namespace does not share with any other
-	// repository that the viewer may pull. It is -1 if the number is unknown.
 	Unique int64 `json:"unique"`
 	Hidden bool  `json:"-"` // the viewer may not pull this repository, and sees the row only as an administrator
 	Share  int64 `json:"-"` // Bytes as a percentage of the largest row in the table

@@ -39,9 +39,6 @@ type Image struct {
 	Digest     digest.Digest `json:"digest"`
 	Tags       []string      `json:"tags,omitempty"`
 	// The last pull, refused or not. It may be recorded up to a day too early.
-	//
-	// Pulled is the recorded time of the last pull, whether or not that pull was refused. Pull
-	// times are recorded coarsely, so the image may actually have been pulled up to a day later.
 	Pulled     time.Time   `json:"pulled"`
 	Violations []Violation `json:"violations"`
 }

@@ -21,14 +21,8 @@ type Coverage struct {
 	// include vulnerabilities that were published later.
 	OldestScan time.Time `json:"oldest_scan,omitzero"`
 	// The images that did not fit into the index.
-	//
-	// Omitted is the number of images whose packages or findings were left out because the search
-	// index had reached its memory limit.
 	Omitted int `json:"omitted"`
 	// The repositories that are not indexed yet.
-	//
-	// PendingRepositories is the number of repositories that are not indexed yet, or could not be
-	// checked for changes. Their hits and counts may be missing.
 	PendingRepositories int `json:"pending_repositories"`
 }
 

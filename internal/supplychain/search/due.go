@@ -34,9 +34,6 @@ type DueImages struct {
 	Rescans      int        `json:"rescans"`      // the number of images at the end of the list that have had a scan before
 	Repositories int        `json:"repositories"` // the number of repositories that the user may scan
 	// The number of those repositories that are not indexed yet.
-	//
-	// PendingRepositories is the number of repositories that are not indexed yet or could not be
-	// checked for changes. They may have further due images.
 	PendingRepositories int `json:"pending_repositories"`
 }
 

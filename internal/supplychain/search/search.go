@@ -17,9 +17,6 @@ import (
 // Results are one page of the answer to a query.
 type Results struct {
 	// How the text was read, for people. The wording can change.
-	//
-	// Interpretation describes how the query was understood, in a phrase that can follow "Searched
-	// for".
 	Interpretation  string   `json:"interpretation"`
 	Repositories    []string `json:"repositories"` // up to 100 repositories whose names match
 	RepositoryCount int      `json:"repository_count"`

@@ -36,8 +36,6 @@ type Vulnerability struct {
 	Fixes     []Fix         `json:"fixes"` // up to 10 packages, with those that have a fix first
 	MoreFixes bool          `json:"more_fixes,omitempty"`
 	// The number of affected platform images.
-	//
-	// Images is the number of affected platform images, and Running is how many of them run.
 	Images  int `json:"images"`
 	Running int `json:"running"` // the number of those that run
 	// Environments lists, in sorted order, the environments in which the affected images run.

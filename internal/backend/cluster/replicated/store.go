@@ -190,8 +190,7 @@ func (s *KV) supervise() {
 				}
 				continue
 			}
-			var damaged *consensus.RecordError
-			if errors.As(err, &damaged) && s.recordRead(wire.ID(damaged.Key), err) {
+			if damaged, ok := errors.AsType[*consensus.RecordError](err); ok && s.recordRead(wire.ID(damaged.Key), err) {
 				s.awaitRepairSources()
 				if s.repairOrKeep(s.ctx, wire.ID(damaged.Key)) == nil {
 					continue

@@ -94,8 +94,7 @@ func (t Transport) whileConnected(ctx context.Context, member uint64) (context.C
 
 // wireError converts an HTTP error of a peer back to the wire.Status that Handle derived it from.
 func wireError(err error) error {
-	var refused *peers.ResponseError
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*peers.ResponseError](err); ok {
 		switch refused.Status {
 		case http.StatusNotFound:
 			return wire.ErrNotFound

@@ -23,9 +23,6 @@ type Layer struct {
 	Bytes     int64         `json:"bytes"`
 	Command   string        `json:"command,omitempty"` // the build command, or the file name
 	// The number of other images in this repository that have the layer.
-	//
-	// Images is the number of other images in this repository that have the layer. Repositories
-	// lists the other repositories with the layer, limited to those that the viewer may pull.
 	Images       int      `json:"images"`
 	Repositories []string `json:"repositories,omitempty"` // other repositories that have the layer
 	// Further images or repositories may have the layer, beyond those counted and listed.

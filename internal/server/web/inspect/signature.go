@@ -21,9 +21,6 @@ type Signature struct {
 	Identity string `json:"identity,omitempty"`
 	Issuer   string `json:"issuer,omitempty"`
 	// The file of the key or CA that verified it. Absent if it is not verified.
-	//
-	// Verified names the file with the trusted key or CA that has verified the signature. If
-	// Verified is empty, the verification has failed, and Problem has the reason.
 	Verified string `json:"verified,omitempty"`
 	Signer   string `json:"signer,omitempty"`  // the name that pull rules use for that file
 	Problem  string `json:"problem,omitempty"` // why it is not verified
