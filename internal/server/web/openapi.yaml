@@ -2412,6 +2412,7 @@ components:
         token_name: {type: string, description: The name of the token that was created or revoked.}
         groups_added: {items: {type: string}, type: array, description: The groups that a sign-in has added.}
         groups_removed: {items: {type: string}, type: array, description: The groups that a sign-in has removed.}
+        push_check: {type: boolean, description: The pull was a HEAD request whose token also asked for push.}
         machine: {type: string, description: The machine that has recorded the event. A single server has no name.}
       type: object
       required: [time, action]
@@ -3238,6 +3239,7 @@ components:
       properties:
         file: {type: string, minLength: 1, description: The YAML text.}
         remove_robots: {type: boolean, description: Also remove a team's own robots that the file lacks.}
+        all_teams: {type: boolean, description: Refuse the request unless the user may see every team.}
       additionalProperties: false
       type: object
       required: [file]
@@ -3352,6 +3354,7 @@ components:
         index_only: {type: boolean, description: The client has got only an index. It may have had the platform already.}
         refused: {type: boolean, description: 'The client has got only an index, and a request for the platform was refused.'}
         scanner: {type: boolean, description: All of these pulls were scans by a client with the scan permission.}
+        push_check: {type: boolean, description: 'All of these requests were HEAD requests whose token also asked for push, as before a push.'}
       type: object
       required: [repository, day, digests]
       description: A client's pulls from one repository. Only auditors get its address and its token.
@@ -4112,6 +4115,8 @@ components:
       properties:
         changes: {items: {$ref: '#/components/schemas/TeamChange'}, type: array, description: The changes in the order in which they must be made. It is empty if the file has mistakes.}
         problems: {items: {type: string}, type: array, description: 'What the changes leave unresolved: inactive members, suspended teams, and robots that stay.'}
+        omitted: {items: {type: string}, type: array, description: 'The teams that the file omits, among those that the user may see. No change concerns them.'}
+        warnings: {items: {type: string}, type: array, description: 'The warnings that the changes cause, such as the tokens that a removed lead leaves behind.'}
         mistakes: {items: {$ref: '#/components/schemas/FileMistake'}, type: array, description: The reasons why the file cannot be applied.}
       type: object
       required: [changes]
