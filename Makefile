@@ -135,7 +135,7 @@ soak-models: ## run the models and the simulations with their planted bugs, and 
 	$(GO) test -timeout 4h ./internal/images/model -run RandomScenarios -seeds=$(call seeds,5000)
 	$(GO) test -timeout 4h ./internal/backend/cluster -run TestSimulation -seeds=$(call seeds,1000) -planted
 	$(GO) test -timeout 4h ./internal/backend/groups -run TestSimulation -seeds=$(call seeds,1000) -planted
-	$(GO) test -timeout 4h ./internal/images/catchup -run TestSimulation -seeds=$(call seeds,1000) -planted
+	$(GO) test -timeout 4h ./internal/store/catchup -run TestSimulation -seeds=$(call seeds,1000) -planted
 	$(GO) test -timeout 4h ./internal/bucket -run TestSimulation -seeds=$(call seeds,1000) -planted
 	$(GO) test -timeout 4h ./internal/admin/blockadmin -run PlantedBugs -planted
 	$(GO) test -timeout 4h ./internal/admin/scanner -run TestModel -seeds=$(call seeds,500) -planted

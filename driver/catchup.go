@@ -2,8 +2,8 @@ package driver
 
 import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/catchup"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/catchup"
 )
 
 // startCatchingUp records which groups miss the driver's writes. In mode Serve, it also copies the

@@ -17,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/contents"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/lease"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/lease"
 )
 
 // Options configure a Backup.

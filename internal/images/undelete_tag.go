@@ -44,7 +44,7 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 	wasUndeleted := t.Digest != "" && (t.Undeleted || t.By == db.ByUndelete)
 	switch {
 	case i >= 0 && d == "" && wasUndeleted: // Two people may respond to the same accident.
-		return fmt.Errorf("%s: %w: an undelete has already pointed the tag to %s; to move it again, undelete %s",
+		return fmt.Errorf("%s: %w: an undelete has already pointed the tag to %s; to undo that, undelete %s",
 			&u.request, ErrNotDeleted, t.Digest, Name(u.request.Repository, t.Name, t.History[i].Digest))
 	case i < 0 && d == "":
 		return fmt.Errorf("%s: %w: the tag has never pointed to another image", &u.request, ErrNotDeleted)

@@ -225,12 +225,7 @@ func TestDriverLinksOnlyStorage(t *testing.T) {
 	require.NoError(t, err)
 	linked := strings.Fields(string(list))
 	require.Contains(t, linked, module+"internal/store")
-	// These packages maintain groups, and import only the store.
-	maintenance := []string{module + "internal/images/catchup", module + "internal/images/lease"}
 	for _, p := range linked {
-		if slices.Contains(maintenance, p) {
-			continue
-		}
 		for _, other := range []string{"internal/formats/signature", "internal/s3", "internal/engine", "internal/images", "internal/server"} {
 			if p == module+other || strings.HasPrefix(p, module+other+"/") {
 				t.Errorf("the driver links %s", p)

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/lease"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/lease"
 )
 
 // leaseDuration is how long the garbage collection lease lasts. It is twice the average interval

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/catchup"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/catchup"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 

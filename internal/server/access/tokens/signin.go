@@ -1,6 +1,7 @@
 package tokens
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,8 +35,9 @@ func without(groups, others []string) []string {
 // another SignInLifetime. If the user name had a different owner before, the previous owner's
 // sessions and tokens are no longer valid.
 //
-// It changes nothing if it fails with ErrInvalidOwner or ErrTooManyGroups. After any other error,
-// the returned changes may still take effect.
+// It changes nothing if it fails with ErrInvalidOwner. With ErrTooManyGroups, the person loses all
+// groups, because the stored ones may be outdated. After any other error, the returned changes may
+// still take effect.
 func (s *Store) SignedIn(ctx context.Context, person access.Identity) (changes GroupChanges, err error) {
 	if len(person.Name) > maxName {
 		return changes, fmt.Errorf("%w: the user name has %d bytes; the maximum is %d", ErrInvalidOwner, len(person.Name), maxName)
@@ -44,6 +46,7 @@ func (s *Store) SignedIn(ctx context.Context, person access.Identity) (changes G
 	ctx, cancel := s.records.Detach(kv.UseReserve(ctx))
 	defer cancel()
 	name := signInPrefix + person.Name
+	var tooMany error
 	err = s.records.Retry(ctx, "sign in", name, func(format.Timestamp) error {
 		last, err := s.lastSignIn(ctx, person.Name)
 		if errors.Is(err, errUnreadable) {
@@ -65,6 +68,11 @@ func (s *Store) SignedIn(ctx context.Context, person access.Identity) (changes G
 			now.Earlier = last.Earlier && last.Person == now.Person
 		}
 		body, err := now.encode()
+		if errors.Is(err, ErrTooManyGroups) {
+			tooMany = err
+			now.Groups = nil
+			body, err = now.encode()
+		}
 		if err != nil {
 			return err
 		}
@@ -75,7 +83,7 @@ func (s *Store) SignedIn(ctx context.Context, person access.Identity) (changes G
 		changes = GroupChanges{Added: without(now.Groups, before), Removed: without(before, now.Groups)}
 		return s.records.Save(ctx, name, body)
 	})
-	return changes, err
+	return changes, cmp.Or(err, tooMany)
 }
 
 // lastSignIn returns the most recent sign-in under a user name, or nil if there is none.

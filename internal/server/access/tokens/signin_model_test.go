@@ -392,6 +392,7 @@ func TestNoHeaderGrowsWithTheDirectory(t *testing.T) {
 	for range 5000 {
 		ann.Groups = append(ann.Groups, newSecret())
 	}
-	_, err = m.tokens.SignedIn(t.Context(), ann)
+	changes, err := m.tokens.SignedIn(t.Context(), ann)
 	require.ErrorIs(t, err, ErrTooManyGroups)
+	require.Len(t, changes.Removed, len(groups), "the earlier groups do not outlast the refusal")
 }
