@@ -62,6 +62,9 @@ func CheckRepository(name string) error {
 
 // CheckTag returns ErrTagInvalid for a tag that the specification does not allow.
 func CheckTag(tag string) error {
+	if strings.HasPrefix(tag, "//") { // The rest of a URL can hold a password.
+		return fmt.Errorf("%w: write the image as REPOSITORY:TAG, not as a URL", ErrTagInvalid)
+	}
 	if !isTagName(tag) {
 		return fmt.Errorf("%w: %q", ErrTagInvalid, clip.Text(tag, maxTag))
 	}

@@ -11,6 +11,7 @@ import (
 )
 
 func TestCheckTag(t *testing.T) {
+	require.NotContains(t, images.CheckTag("//admin:s3cr3t").Error(), "s3cr3t", "an image was given as a URL")
 	for _, valid := range []string{"a", "_", "V1.0-rc_1", strings.Repeat("a", 128)} {
 		require.NoError(t, images.CheckTag(valid), valid)
 	}

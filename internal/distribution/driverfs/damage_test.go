@@ -2,6 +2,8 @@ package driverfs
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -9,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
 func TestCompactionKeepsTheMarkOfDamage(t *testing.T) {
@@ -26,6 +29,11 @@ func TestCompactionKeepsTheMarkOfDamage(t *testing.T) {
 
 // The damage has destroyed the journal's own path, so a backfill cannot copy the mark.
 func TestBackfillDoesNotOutvoteDamage(t *testing.T) {
+	synctest.Test(t, testBackfillDoesNotOutvoteDamage) // A backfill waits for the writes in flight.
+}
+
+func testBackfillDoesNotOutvoteDamage(t *testing.T) {
+	time.Sleep(time.Until(timescale.Epoch))
 	groups := kvtest.NewMem(1, 2)
 	first := newTestFS(t, groups, store.Options{})
 	require.NoError(t, first.Put(t.Context(), "/dir/a", nil))
