@@ -63,11 +63,11 @@ func (l *leak) push() {
 		m := l.manifests[i]
 		l.manifests = append(l.manifests, m.Children...)
 		provenance := registrytest.Layer(fmt.Sprint(leakMark, " in attachment ", i))
-		switch {
+		switch kind := l.random.IntN(9); {
 		case len(l.manifests) > 10:
-		case l.maybe():
+		case kind < 3:
 			l.manifests = append(l.manifests, api.Push("app", registrytest.Referrer(m, "application/example", provenance)))
-		case l.maybe():
+		case kind < 5:
 			l.manifests = append(l.manifests, api.Push("app", registrytest.ImageFor("amd64", provenance), "sha256-"+m.Digest.Encoded()+".att"))
 		}
 	}
@@ -165,11 +165,11 @@ func TestModelOfPurges(t *testing.T) {
 			l.Stop()
 			l.Serve()
 		}
-		switch {
+		switch history := l.random.IntN(9); {
 		case l.staysReadable:
-		case l.maybe():
+		case history < 3:
 			l.Run(0, "rm app:leak")
-		case l.maybe(): // Only the snapshots then know the image's parts.
+		case history < 5: // Only the snapshots then know the image's parts.
 			l.Run(0, "rm app:leak")
 			l.Run(0, "garbage-collect --now")
 			l.Run(0, "purge --yes --backups app@"+string(l.root.Digest))

@@ -6,8 +6,8 @@ package engine
 const (
 	// smallIndex is the number of records from which the memtable may grow.
 	smallIndex = 64 << 10
-	// smallMemtable is the number of bytes after which a small index is flushed. Pebble keeps the size
-	// of a memtable that is flushed while it is less than half full, which is 1 MiB here.
+	// smallMemtable is the number of bytes after which a small index is flushed. Pebble keeps the
+	// size of a memtable that is flushed while it is less than half full, which is 1 MiB here.
 	smallMemtable = 400 << 10
 	// entryOverhead is the approximate size of a node in the memtable's skip list, in bytes.
 	entryOverhead = 48

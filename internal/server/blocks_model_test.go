@@ -179,7 +179,7 @@ func (in *incident) checkDeleted() {
 			continue
 		}
 		status := in.c.Do("POST", "/ui/commands/undelete", fmt.Appendf(nil, `{"image": %q}`, x.name()), "Content-Type", "application/json").StatusCode
-		// A live platform needs no restore, and its block leaves the index's other platforms served.
+		// A live platform needs no restore, and the index's other platforms stay served.
 		needsBlocked := slices.ContainsFunc(x.platforms, func(p *thing) bool { return p.isDeleted && in.covers(p) })
 		require.Equal(in.t, in.covers(x) || needsBlocked, status == http.StatusConflict, "the undelete of %s is wrong: %d", x.name(), status)
 		require.Equal(in.t, status == http.StatusOK, strings.Contains(listed, `"`+x.repository+`"`), "ls --deleted is wrong about %s", x.name())

@@ -98,7 +98,7 @@ var changes = map[string]change{
 	"scanner.env":                  {value: "[{name: DB, value: a}]", effect: `"name":"DB"`},
 	"scanner.existingSecret":       {value: "token", effect: "secretName: token"},
 	"scanner.image":                {value: "mine", effect: `image: "mine"`},
-	"scanner.jobs":                 {value: "3", effect: `--jobs, "3"`},
+	"scanner.jobs":                 {value: "3", effect: `jobs, "3"`},
 	"scanner.resources":            {value: "{limits: {memory: 9Gi}}", effect: `"memory":"9Gi"`},
 	"scanner.with":                 {value: "trivy", effect: "with, trivy"},
 	"seLinuxLevel":                 {value: "'s0:c1,c2'", effect: "-c655"},

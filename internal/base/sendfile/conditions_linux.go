@@ -19,7 +19,7 @@ type epoch struct {
 func currentEpoch() (epoch, error) {
 	var usage unix.Rusage
 	err := unix.Getrusage(unix.RUSAGE_SELF, &usage)
-	return epoch{diskReads: int64(usage.Inblock), opens: watcher().count()}, err
+	return epoch{diskReads: usage.Inblock, opens: watcher().count()}, err
 }
 
 // isCached reports whether the page cache has the entire range.
@@ -56,7 +56,7 @@ type fileID struct{ device, inode uint64 }
 func identify(fd uintptr) (fileID, error) {
 	var stat unix.Stat_t
 	err := unix.Fstat(int(fd), &stat)
-	return fileID{uint64(stat.Dev), stat.Ino}, err
+	return fileID{stat.Dev, stat.Ino}, err
 }
 
 // openWatcher knows which files are open only in their owner's descriptor.

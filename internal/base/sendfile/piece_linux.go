@@ -123,7 +123,7 @@ func (p *pipe) drain(to int) (moved int64, err error) {
 		if err != nil {
 			return moved, os.NewSyscallError("splice", err)
 		}
-		p.length -= int64(n)
+		p.length -= n
 		moved += int64(n)
 	}
 	return moved, nil

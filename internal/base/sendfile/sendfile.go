@@ -11,8 +11,8 @@ var ErrDeclined = errors.New("the content cannot be sent from the page cache")
 
 // File is a stored value that may lie in one piece in a file.
 type File interface {
-	// WithFile calls f with the file's descriptor and the value's offset in the file, or does nothing
-	// if the value is no longer there. Every call passes the same place.
+	// WithFile calls f with the file's descriptor and the value's offset in the file, or does
+	// nothing if the value is no longer there. Every call passes the same place.
 	WithFile(f func(fd uintptr, offset int64))
 }
 

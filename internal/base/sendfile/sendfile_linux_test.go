@@ -23,7 +23,7 @@ const (
 	testStart = 1234
 	// pieceSize fits into the buffer of a socket.
 	pieceSize = 8 * testBlock
-	// maxTries is how often a test repeats a step that an unrelated disk read or eviction can spoil.
+	// maxTries is how often a test repeats a step that unrelated reads or evictions can spoil.
 	maxTries = 200
 )
 

@@ -118,7 +118,7 @@ func printImmutable(w io.Writer, own ops.TeamImmutable) error {
 	}
 	rows := [][]string{{"RULE", "REPOSITORIES", "TAGS", "EXCEPT", "ADDED BY"}}
 	for _, r := range own.Rules {
-		rows = append(rows, []string{r.Name, joinComplete(own.Namespace, r.Repositories), joinOr(r.Tags, "-"), joinOr(r.Except, "-"), r.By})
+		rows = append(rows, []string{r.Name, joinComplete(own.Namespace, r.Repositories), joinOrDash(r.Tags), joinOrDash(r.Except), r.By})
 	}
 	return new(cli.DigestTable).Print(w, rows)
 }
@@ -128,6 +128,6 @@ func joinComplete(namespace string, relative []string) string {
 	return strings.Join(policy.Selection{Repositories: relative}.Below(namespace), ",")
 }
 
-func joinOr(patterns []string, ifEmpty string) string {
-	return cmp.Or(strings.Join(patterns, ","), ifEmpty)
+func joinOrDash(patterns []string) string {
+	return cmp.Or(strings.Join(patterns, ","), "-")
 }

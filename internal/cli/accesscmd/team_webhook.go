@@ -125,7 +125,7 @@ func printWebhooks(w io.Writer, own ops.TeamWebhooks) error {
 	rows := [][]string{{"WEBHOOK", "TO", "ACTIONS", "REPOSITORIES", "TAGS", "STATE", "WAITING", "LOST"}}
 	for _, h := range own.Webhooks {
 		rows = append(rows, []string{
-			h.Name, h.Origin, joinOr(h.Actions, "-"), joinComplete(own.Namespace, h.Repositories), joinOr(h.Tags, "-"),
+			h.Name, h.Origin, joinOrDash(h.Actions), joinComplete(own.Namespace, h.Repositories), joinOrDash(h.Tags),
 			webhookState(h), strconv.Itoa(h.Waiting), strconv.Itoa(h.Lost),
 		})
 	}

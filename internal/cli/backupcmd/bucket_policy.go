@@ -57,5 +57,5 @@ func printSettings(w io.Writer, snapshot *layout.Snapshot) {
 	if needs := snapshot.Settings.Needs; len(needs) > 0 {
 		fmt.Fprintf(w, "# They need these sections, which no backup holds: %s\n", strings.Join(needs, ", "))
 	}
-	fmt.Fprint(w, cmp.Or(snapshot.Settings.YAML, "# The registry had no policy, and used the defaults of the other keys.\n"))
+	fmt.Fprintf(w, "%s", cmp.Or(snapshot.Settings.YAML, "# The registry had no policy, and used the defaults of the other keys.\n"))
 }

@@ -246,7 +246,7 @@ func whyUnmatched(pattern, part, noun string) string {
 		return "exclusions are not supported; write patterns for the names to match, or use the key except if the rule has one"
 	case part == "+":
 		return notRegular + `, and no name contains "+", which Helm stores as "_"`
-	case strings.Contains("^$()|", part):
+	case len(part) == 1 && strings.ContainsAny(part, "^$()|"):
 		return notRegular + ", as in v1.*"
 	case noun == "repository" && lower != part && strings.Contains(letters, lower):
 		return "repository names are in lower case; write " + strings.ToLower(pattern)

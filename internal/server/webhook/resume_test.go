@@ -105,7 +105,8 @@ func (s *site) intend(user string) {
 	s.n.Intend(r, api.Event{Action: api.ActionPush, Repository: "app", User: user})
 }
 
-func (s *site) undelete(tag, user string) {
+func (s *site) undeleteV1(user string) {
+	const tag = "v1"
 	require.NoError(s.t, s.DeleteTag(s.t.Context(), "app", tag, user))
 	_, err := s.Undelete(s.t.Context(), images.Undelete{Repository: "app", Tag: tag, By: user})
 	require.NoError(s.t, err)
@@ -151,7 +152,7 @@ func TestAnUndeleteIsNotALaterRelease(t *testing.T) {
 	eachSite(t, func(t *testing.T, s *site) {
 		s.set("v1")
 		s.push("v2")
-		s.undelete("v1", "(root)")
+		s.undeleteV1("(root)")
 		s.restart(0, http.StatusOK)
 		require.Equal(t, []string{"v2"}, s.resume())
 	})
@@ -161,7 +162,7 @@ func TestAStartDoesNotUndoARollback(t *testing.T) {
 	eachSite(t, func(t *testing.T, s *site) {
 		old := s.set("v1")
 		s.push("v2")
-		s.undelete("v1", "alice")
+		s.undeleteV1("alice")
 		s.n.Notify(nil, old)
 		s.restart(0, http.StatusOK)
 		require.Equal(t, []string{"v2", "v1"}, s.resume())
@@ -173,7 +174,7 @@ func TestAnInterruptedUndelete(t *testing.T) {
 		s.set("v1")
 		s.set("v2")
 		s.intend("alice")
-		s.undelete("v1", "alice")
+		s.undeleteV1("alice")
 		s.restart(0, http.StatusOK)
 		require.Equal(t, s.either([]string{"v1"}, []string{"v2"}), s.resume())
 	})
@@ -183,7 +184,7 @@ func TestAnInterruptedRequestDoesNotOvertakeALaterPush(t *testing.T) {
 	eachSite(t, func(t *testing.T, s *site) {
 		s.set("v1")
 		s.intend("alice")
-		s.undelete("v1", "alice")
+		s.undeleteV1("alice")
 		s.push("v2")
 		s.restart(0, http.StatusOK)
 		require.Equal(t, s.either([]string{"v2", "v1", "v2"}, []string{"v2"}), s.resume())
