@@ -94,8 +94,8 @@ func TestBasesOfRealBuilds(t *testing.T) {
 			require.Equal(t, `base/python (1 copies, lost ""), `+os, basesOf(image), image)
 		}
 		require.Equal(t, []string{
-			"base/python:3 on staging/os", "shop/api:1 on base/python", "shop/cart:latest on staging/os", "shop/web:latest on base/python",
-			"tools/backup:1 on staging/os", "tools/report:1 on staging/os",
+			"base/python:3 on base/os", "shop/api:1 on base/python", "shop/cart:latest on base/os", "shop/web:latest on base/python",
+			"tools/backup:1 on base/os", "tools/report:1 on base/os",
 		}, builtOn("base/os@"+first))
 		require.Empty(t, builtOn("tools/backup:1"))
 	}

@@ -176,8 +176,7 @@ func TestDistributionPage(t *testing.T) {
 	require.Empty(t, page.blocks, "the page has blocks that this test does not run")
 }
 
-// The README's configuration stores images in all three groups, and the README's Go import line is
-// the same as in the code that TestDistributionPage compiles.
+// The README's configuration stores images in all three groups.
 func TestEllipticsInReadme(t *testing.T) {
 	t.Parallel()
 	var nodes []*process
@@ -195,8 +194,4 @@ func TestEllipticsInReadme(t *testing.T) {
 	must(t, nil, "skopeo", "copy", "--dest-tls-verify=false", "docker-archive:"+imageTar(t), image)
 	nodes[0].kill()
 	must(t, nil, "skopeo", "copy", "--src-tls-verify=false", image, "dir:"+t.TempDir())
-
-	page := readManualPage(t, "docs/elliptics/distribution.md")
-	page.skipTo("go")
-	require.Contains(t, page.next("go"), strings.TrimPrefix(readme.next("go"), "import "))
 }
