@@ -79,8 +79,9 @@ policy:
 	reconfigure(", except: [v1.4]", "")
 	require.Contains(t, run("lead", "undelete URL shop/base:v1.4").Failure(t), "INC-17")
 
-	for _, image := range slices.Concat(uses.Copies, uses.Descendants) {
-		s.Run(0, strings.Replace(steps[4][1], "shop/base@"+string(bad.Digest), image.Repository+"@"+string(image.Digest), 1))
+	statuses := []int{1, 0, 0} // After the first purge, the other copy is still readable.
+	for i, image := range slices.Concat(uses.Copies, uses.Descendants) {
+		s.Run(statuses[i], strings.Replace(steps[4][1], "shop/base@"+string(bad.Digest), image.Repository+"@"+string(image.Digest), 1))
 		require.Equal(t, http.StatusNotFound, pull(image.Repository, string(image.Digest)))
 	}
 	again := s.As("ci").Do("PUT", "/v2/shop/base/manifests/17", bad.Content, "Content-Type", bad.MediaType)

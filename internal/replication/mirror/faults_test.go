@@ -106,7 +106,7 @@ func TestFaults(t *testing.T) {
 		{name: "401", fault: simple(respondsWith(401)), known: same, tag: 403, blob: 403},
 		{name: "403", fault: simple(respondsWith(403)), known: same, tag: 403, blob: 403},
 		{name: "404", fault: simple(respondsWith(404)), known: same, tag: 404, blob: 404},
-		{name: "404 of a proxy", fault: simple(func(w http.ResponseWriter, r *http.Request) bool { http.NotFound(w, r); return true }), known: same, tag: 404, blob: 404},
+		{name: "404 of a proxy", fault: simple(func(w http.ResponseWriter, r *http.Request) bool { http.NotFound(w, r); return true }), known: same, tag: 502, blob: 502},
 		{name: "429", fault: simple(respondsWith(429)), known: same, tag: 429, blob: 429},
 		{name: "429 with a time", fault: simple(respondsWith(429, "Retry-After", "17")), known: same, tag: 429, blob: 429, retryAfter: "17"},
 		{name: "500", fault: simple(respondsWith(500)), respondsWith: "returned status 500", known: same, tag: 502, blob: 502},
