@@ -124,7 +124,7 @@ func (p *pipe) drain(to int) (moved int64, err error) {
 			return moved, os.NewSyscallError("splice", err)
 		}
 		p.length -= n
-		moved += int64(n)
+		moved += n
 	}
 	return moved, nil
 }
