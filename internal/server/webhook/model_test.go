@@ -456,7 +456,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		{"a stopped webhook keeps its events", "teams.go", "case isStored(q.ID):", "case BUG:\nOLD", "outlives its webhook"},
 		{"a disabled endpoint keeps its events", "reload.go", "!isUsed[q]", "OLD && !BUG", "outlives its webhook"},
 		{"an unknown webhook counts as removed", "resume.go", "isDone = isDone && !q.isHeldBack()", "OLD; if BUG { q.lose(hookRemoved, isRestored) }", causeless},
-		{"other tags count", "backlog.go", "b.to.selects(eventOfTag(b.repository, t), t.Name)", "(OLD || BUG)", causeless},
+		{"other tags count", "backlog.go", "b.to.selects(eventOfTag(b.repository, t), t.Name)", "(OLD || BUG)", "must not be announced"},
 		{"there is no heartbeat", "journal.go", "beat = time.After(heartbeat)", "if !BUG { OLD }", causeless},
 		{"the response precedes the write", "notifier.go", "n.awaitJournal(r)", "if !BUG { OLD }", "an event "},
 		{"the tag precedes the intent", "intent.go", "q.openIntent(number, i)", "if !BUG { OLD }", "is never announced"},
