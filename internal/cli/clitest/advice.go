@@ -90,7 +90,8 @@ func parseAdvice(root *cobra.Command, words []string) (a Advice, known bool) {
 		if !isFlag && word != strings.ToUpper(word) { // A word that is neither a flag nor a placeholder ends the command.
 			break
 		}
-		if a.words = append(a.words, word); isFlag && cmd.Flag(name) == nil {
+		a.words = append(a.words, word)
+		if isFlag && cmd.Flag(name) == nil {
 			a.Err = fmt.Errorf("%q has no flag %s", cmd.CommandPath(), word)
 		}
 	}
