@@ -107,8 +107,8 @@ func (e *GroupsError) retry() wire.Retry {
 // Missing reports whether every group answered and none has the record. In contrast, errors.Is(err,
 // ErrNotFound) is true if a single group lacks it, even if the others failed.
 func Missing(err error) bool {
-	var all *GroupsError
-	if !errors.As(err, &all) {
+	all, ok := errors.AsType[*GroupsError](err)
+	if !ok {
 		return errors.Is(err, ErrNotFound)
 	}
 	for _, g := range all.Groups {

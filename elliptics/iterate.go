@@ -233,11 +233,10 @@ func (it *Iteration) request() wire.IteratorRequest {
 // report. If ctx has ended, the result is the context's cause. A wire.Status is kept, an expired
 // deadline becomes ErrTimeout, and any other error becomes ErrConnectionReset.
 func streamError(ctx context.Context, err error) error {
-	var status wire.Status
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case errors.As(err, &status):
+	case errors.As(err, new(wire.Status)):
 		return err
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return fmt.Errorf("%w: %w", wire.ErrTimeout, err)

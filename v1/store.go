@@ -255,7 +255,7 @@ func inPath(op, path string, err error) error {
 	if err == nil {
 		return nil
 	}
-	if p := (*fs.PathError)(nil); errors.As(err, &p) && p.Path == path {
+	if p, ok := errors.AsType[*fs.PathError](err); ok && p.Path == path {
 		return err
 	}
 	return &fs.PathError{Op: op, Path: path, Err: err}

@@ -66,11 +66,10 @@ func (s *Storage) Unreachable() error {
 // this machine not taking part in its cluster, the result says how to fix that. Any other error is
 // returned unchanged.
 func (s *Storage) Explain(err error) error {
-	var failed *quorum.Error
 	// kv.ErrDegraded is deliberately not in this list, because its message already has a remedy.
 	// The advice to start the nodes could even be wrong for it: a node that is down may have left
 	// its group permanently.
-	unavailable := errors.As(err, &failed) || errors.Is(err, quorum.ErrGroupUnavailable) || errors.Is(err, elliptics.ErrNoRoute) || errors.Is(err, elliptics.ErrConnectionReset)
+	unavailable := errors.As(err, new(*quorum.Error)) || errors.Is(err, quorum.ErrGroupUnavailable) || errors.Is(err, elliptics.ErrNoRoute) || errors.Is(err, elliptics.ErrConnectionReset)
 	if down := s.Unreachable(); unavailable && down != nil {
 		return startNodes(down)
 	}

@@ -56,14 +56,12 @@ func (e IncompleteError) Unwrap() error { return e.Err }
 
 // ExitStatus returns the exit status for a command that has returned err.
 func ExitStatus(err error) int {
-	var usage UsageError
-	var blind IncompleteError
 	switch {
 	case err == nil:
 		return 0
-	case errors.As(err, &usage):
+	case errors.As(err, new(UsageError)):
 		return StatusUsage
-	case errors.As(err, &blind):
+	case errors.As(err, new(IncompleteError)):
 		return StatusIncomplete
 	}
 	return StatusProblems
@@ -87,12 +85,10 @@ func WithExitStatus(run func(cmd *cobra.Command, args []string) error) func(*cob
 	return func(cmd *cobra.Command, args []string) error {
 		err := run(cmd, args)
 		name := strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
-		var usage UsageError
-		var problems ProblemsError
 		switch {
-		case err == nil || errors.As(err, &usage):
+		case err == nil || errors.As(err, new(UsageError)):
 			return err
-		case errors.As(err, &problems):
+		case errors.As(err, new(ProblemsError)):
 			return ProblemsError{Err: fmt.Errorf("%s: %w", name, err)}
 		}
 		return IncompleteError{Err: fmt.Errorf("%s: %w", name, err)}

@@ -100,8 +100,7 @@ func (s *Store) bringBack(ctx context.Context, repository string, d digest.Diges
 	if err != nil {
 		return nil, err
 	}
-	var missing *MissingError
-	if _, err := p.run(ctx); err != nil && !errors.As(err, &missing) {
+	if _, err := p.run(ctx); err != nil && !errors.As(err, new(*MissingError)) {
 		return nil, err
 	}
 	return s.records.Read(ctx, rec.Name)

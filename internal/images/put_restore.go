@@ -105,10 +105,9 @@ func (p *put) restoreForTags(ctx context.Context, changes []tagChange) error {
 	}
 	back := p.withoutTags()
 	_, err := back.runLocked(ctx)
-	var missing *MissingError
 	// The manifest cannot be restored if its blobs or children are gone too, or if another push has
 	// taken the quota that the deletion released.
-	if errors.As(err, &missing) || errors.Is(err, db.ErrDenied) {
+	if errors.As(err, new(*MissingError)) || errors.Is(err, db.ErrDenied) {
 		for _, c := range left {
 			t := *c.tag
 			t.Digest, t.Record = p.Digest, c.rec

@@ -92,14 +92,14 @@ func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done Remo
 		if err == nil && withDigestTag {
 			done.Tags = append(done.Tags, DigestTag(done.Digest))
 		}
-		var used *InUseError
-		if !errors.As(err, &used) && !errors.Is(err, ErrManifestUnknown) {
+		used, isUsed := errors.AsType[*InUseError](err)
+		if !isUsed && !errors.Is(err, ErrManifestUnknown) {
 			return done, err
 		}
-		if used != nil && used.Pending { // Without the tag, the request could not be repeated.
+		if isUsed && used.Pending { // Without the tag, the request could not be repeated.
 			return done, err
 		}
-		if used != nil { // the image was tagged concurrently
+		if isUsed { // the image was tagged concurrently
 			done.User = used.User
 		}
 	}

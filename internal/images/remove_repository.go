@@ -219,8 +219,7 @@ func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error
 		for _, e := range page {
 			g.Go(func() error {
 				err := r.removeManifest(gctx, e, indexes)
-				var in *InUseError
-				if errors.As(err, &in) {
+				if _, ok := errors.AsType[*InUseError](err); ok {
 					r.mu.Lock()
 					used = err
 					r.mu.Unlock()

@@ -13,13 +13,12 @@ import (
 // request's writes took effect, for example after a timeout, the whole reservation is kept.
 func (p *put) releaseClaims(ctx context.Context, err error) error {
 	claim := p.quota.claim
-	var missing *MissingError
 	switch {
 	case claim == nil:
 		return nil
 	case !p.written:
 		return claim.Withdraw(ctx)
-	case !errors.Is(err, db.ErrDenied) && !errors.Is(err, ErrPrecondition) && !errors.As(err, &missing):
+	case !errors.Is(err, db.ErrDenied) && !errors.Is(err, ErrPrecondition) && !errors.As(err, new(*MissingError)):
 		return nil
 	}
 	existing := make(map[string]format.Timestamp, len(claim.Items))

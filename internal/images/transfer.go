@@ -57,8 +57,7 @@ func IsLost(err error) bool { return quorum.LostEverywhere(err) }
 // IsUnavailable reports whether an error means that too few groups answered or accepted a write, or
 // that the bucket is unavailable. A retry may help.
 func IsUnavailable(err error) bool {
-	var q *quorum.Error
-	return errors.As(err, &q) && !IsLost(err) || errors.Is(err, ErrBucketUnavailable)
+	return (errors.As(err, new(*quorum.Error)) && !IsLost(err)) || errors.Is(err, ErrBucketUnavailable)
 }
 
 // AddHistory gives an imported tag the history that it had before the import. The states must be

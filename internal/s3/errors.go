@@ -66,8 +66,7 @@ func (c *client) explain(ctx context.Context, permission, key string, err error)
 	if credentials, ok := errors.AsType[credentialsError](err); ok {
 		return &requestError{text: credentials.Error()}
 	}
-	var response minio.ErrorResponse
-	errors.As(err, &response)
+	response, _ := errors.AsType[minio.ErrorResponse](err)
 	// minio-go also reports a proxy's 404 page as NoSuchKey. Only a real S3 error response has an
 	// XMLName.
 	if response.Code == "NoSuchKey" && response.XMLName.Local != "" || response.Code == "NoSuchUpload" {

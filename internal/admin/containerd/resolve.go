@@ -194,17 +194,15 @@ func (h *host) explainResponse(r response, registry string) error {
 // explainTransportError takes the error of a request that got no response, and adds advice on how
 // to fix the problem.
 func explainTransportError(err error) error {
-	var unknown x509.UnknownAuthorityError
 	var name x509.HostnameError
-	var plain tls.RecordHeaderError
 	switch {
 	case errors.Is(err, auth.ErrBasicCredentialNotFound):
 		return errLogin
-	case errors.As(err, &unknown):
+	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return errors.New(`has an untrusted certificate: set ca = "/path/to/ca.crt" in its section of hosts.toml`)
 	case errors.As(err, &name):
 		return fmt.Errorf("has a certificate for another name: %w", name)
-	case errors.As(err, &plain), errors.Is(err, http.ErrSchemeMismatch):
+	case errors.As(err, new(tls.RecordHeaderError)), errors.Is(err, http.ErrSchemeMismatch):
 		return errors.New("does not use TLS: write http:// before its name")
 	}
 	if request, ok := errors.AsType[*url.Error](err); ok {

@@ -78,8 +78,8 @@ func (ex *Exporter) capture(ctx context.Context, dir string, earlier []string) (
 			c, err = ex.captureOnce(ctx, dir, earlier, busy)
 			return err
 		})
-		var tag images.BusyTagError
-		if !errors.As(err, &tag) {
+		tag, ok := errors.AsType[images.BusyTagError](err)
+		if !ok {
 			break
 		}
 		busy = append(busy, tag)

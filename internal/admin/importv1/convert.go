@@ -77,8 +77,7 @@ func (im *Importer) convertCopies(ctx context.Context, l *layer, img *v1.Image, 
 		}
 		state, err := im.convertStream(ctx, l, img, repo, source)
 		source.Close()
-		var damage *v1.DamageError
-		if err == nil || !errors.As(err, &damage) {
+		if !errors.As(err, new(*v1.DamageError)) {
 			return state, err
 		}
 		if failed == nil {

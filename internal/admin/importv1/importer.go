@@ -117,12 +117,11 @@ func (im *Importer) Run(ctx context.Context, p *Plan) (*Report, error) {
 	}
 	_ = g.Wait() // runTag records each error in the report.
 	r.Layers = LayerCount{Known: r.Layers.Known, Read: im.progress.bytesDone.Load(), Written: im.progress.written.Load()}
-	var damage *v1.DamageError
 	for _, l := range p.layers {
 		switch {
 		case l.made != nil:
 			r.Layers.Converted++
-		case errors.As(l.fail, &damage):
+		case errors.As(l.fail, new(*v1.DamageError)):
 			r.Layers.Failed++
 		default:
 			r.Layers.Remaining += max(l.source.Size, 0)
@@ -255,8 +254,7 @@ func (im *Importer) retry(ctx context.Context, try func() error) error {
 
 // permanent reports whether a retry would fail with the same error.
 func permanent(err error) bool {
-	var damage *v1.DamageError
-	return errors.As(err, &damage) || errors.Is(err, v1.ErrNoIndexes) || errors.Is(err, images.ErrPurged)
+	return errors.As(err, new(*v1.DamageError)) || errors.Is(err, v1.ErrNoIndexes) || errors.Is(err, images.ErrPurged)
 }
 
 // tooManyFailures counts a failed tag, and reports whether the import must stop because

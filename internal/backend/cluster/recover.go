@@ -137,8 +137,7 @@ func runningMembers(ctx context.Context, id *identity) (names []string) {
 	for _, name := range id.Others {
 		var h hello
 		_, err := callJSON(ctx, client, name, helloPath, nil, &h)
-		var refused *peers.ResponseError
-		if err == nil && h.Cluster == id.Cluster || errors.As(err, &refused) {
+		if err == nil && h.Cluster == id.Cluster || errors.As(err, new(*peers.ResponseError)) {
 			names = append(names, name)
 		}
 	}

@@ -70,13 +70,13 @@ func (f *importFlags) importRegistry(cmd *cobra.Command, address string) error {
 	err = f.importInto(cmd, func(store *images.Store) *importer.Importer {
 		return importer.NewForRegistry(client, f.registry.filter, store, f.options)
 	})
-	var untrusted *tls.CertificateVerificationError
+	_, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	switch {
 	case errors.Is(err, remote.ErrNoCatalog):
 		return cli.Usagef("%v; log in as a user who may list them, or name them: import %s team/app team/web", err, address)
-	case errors.As(err, &untrusted) && f.registry.ca != "":
+	case isUntrusted && f.registry.ca != "":
 		return target.ExplainUntrusted(err, f.registry.ca)
-	case errors.As(err, &untrusted):
+	case isUntrusted:
 		return fmt.Errorf("%w; if the source registry has a private CA, pass the CA's certificate with --ca", err)
 	case errors.Is(err, http.ErrSchemeMismatch):
 		_, rest, _ := strings.Cut(address, "://")

@@ -166,8 +166,8 @@ func (r Result) WithoutSecrets(t *testing.T) Result {
 
 func ExitStatus(t *testing.T, err error) int {
 	t.Helper()
-	var exit *exec.ExitError
-	if !errors.As(err, &exit) {
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	if !ok {
 		require.NoError(t, err)
 		return 0
 	}

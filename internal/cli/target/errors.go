@@ -75,17 +75,16 @@ func AsProblem(err error) error {
 
 // explainTLS appends a remedy to the error of a TLS handshake. It returns other errors unchanged.
 func (f *APIFlags) explainTLS(err error) error {
-	var untrusted *tls.CertificateVerificationError
+	_, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	var invalid x509.CertificateInvalidError
-	var wrongName x509.HostnameError
 	switch {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return fmt.Errorf("%w; renew the certificate of the registry or of its proxy, or correct this machine's clock", err)
-	case errors.As(err, &wrongName):
+	case errors.As(err, new(x509.HostnameError)):
 		return fmt.Errorf("%w; use a name of the certificate in the URL, or install a certificate for this name", err)
-	case errors.As(err, &untrusted) && f.ca != "":
+	case isUntrusted && f.ca != "":
 		return ExplainUntrusted(err, f.ca)
-	case errors.As(err, &untrusted):
+	case isUntrusted:
 		return fmt.Errorf("%w; if the registry has a private CA, pass the CA's certificate with --ca, or save it as ~/.docker/certs.d/HOST[:PORT]/ca.crt", err)
 	case isCertificateRefused(err):
 		return fmt.Errorf("%w; put a valid client certificate into ~/.docker/certs.d/HOST[:PORT]/, as client.cert and client.key", err)

@@ -72,8 +72,7 @@ func (s *Signature) openEnvelope(mediaType string, content []byte) (*notary.Sign
 		return nil, err
 	}
 	opened, err := envelope.Verify()
-	var mismatch *notary.SignatureIntegrityError
-	if errors.As(err, &mismatch) {
+	if _, ok := errors.AsType[*notary.SignatureIntegrityError](err); ok {
 		return nil, errMismatch
 	}
 	if err != nil {

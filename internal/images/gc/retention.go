@@ -617,10 +617,8 @@ func (r *retainer) deleteUnlessUsed(
 		}
 		return &images.InUseError{Digest: d, User: tag}
 	})
-	var used *images.InUseError
-	var held *db.PolicyError
 	// It is not an error if the manifest is in use, is protected, or was pushed again.
-	if errors.As(err, &used) || errors.As(err, &held) || errors.Is(err, db.ErrConflict) {
+	if errors.As(err, new(*images.InUseError)) || errors.As(err, new(*db.PolicyError)) || errors.Is(err, db.ErrConflict) {
 		return false, nil
 	}
 	return err == nil, err

@@ -161,9 +161,7 @@ func (r *collection) reviewDependents(ctx context.Context, parent db.Review) err
 // isRefusal reports whether a deletion failed because the manifest is in use again, or is protected
 // by a rule.
 func isRefusal(err error) bool {
-	var used *images.InUseError
-	var held *db.PolicyError
-	return errors.As(err, &used) || errors.As(err, &held)
+	return errors.As(err, new(*images.InUseError)) || errors.As(err, new(*db.PolicyError))
 }
 
 func (r *collection) countDeletion(review db.Review) {

@@ -155,8 +155,7 @@ func (c *cleanup) delete(ctx context.Context, d digest.Digest) (deleted bool, er
 		}
 		return &images.InUseError{Digest: d, User: tag}
 	})
-	var used *images.InUseError
-	if errors.As(err, &used) || errors.Is(err, db.ErrConflict) {
+	if errors.As(err, new(*images.InUseError)) || errors.Is(err, db.ErrConflict) {
 		return false, nil
 	}
 	return err == nil, err

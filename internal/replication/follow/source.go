@@ -280,7 +280,7 @@ func (s *source) get(ctx context.Context, repository, endpoint string, query url
 
 // statusOf returns the HTTP status that caused an error, or 0.
 func statusOf(err error) int {
-	if e := new(remote.Error); errors.As(err, &e) {
+	if e, ok := errors.AsType[*remote.Error](err); ok {
 		return e.Status
 	}
 	return 0

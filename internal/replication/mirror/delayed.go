@@ -75,8 +75,8 @@ func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, ca
 //   - Resolving the tag upstream has failed, unless upstream refuses only the tag's newer image.
 func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now advanced) error {
 	served := now.Current()
-	var failed *remote.Error
-	isRefused := errors.As(now.upstreamErr, &failed) && failed.Refusal != ""
+	failed, hasFailed := errors.AsType[*remote.Error](now.upstreamErr)
+	isRefused := hasFailed && failed.Refusal != ""
 	switch {
 	case now.upstreamErr != nil && (!isRefused || served == ""):
 		return now.upstreamErr
@@ -93,7 +93,7 @@ func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now ad
 	if err != nil && isRefused {
 		return now.upstreamErr
 	}
-	if errors.As(err, &failed) && failed.Refusal != "" {
+	if failed, ok := errors.AsType[*remote.Error](err); ok && failed.Refusal != "" {
 		return err
 	}
 	return nil

@@ -146,8 +146,7 @@ func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (pag
 		return tags, m.unlessOutage(ctx, err)
 	})
 	hidden := errors.Is(err, images.ErrNameUnknown)
-	var failed *remote.Error
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*remote.Error](err); ok {
 		if len(firstCached) > 0 {
 			m.doubt.failed(images.ImageRef{Repository: repository, Tag: firstCached[0]}, true, failed)
 		}

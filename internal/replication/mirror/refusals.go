@@ -135,10 +135,9 @@ func (m *Mirror) checkDigest(ctx context.Context, repository string, cached *ima
 	if errors.As(err, new(*images.PolicyError)) || ctx.Err() != nil {
 		return err
 	}
-	var failed *remote.Error
 	// The check counts as failed only if err is a *remote.Error. "Not found" is not such an error,
 	// so backOff records a success even if upstream has deleted the image.
-	errors.As(err, &failed)
+	failed, _ := errors.AsType[*remote.Error](err)
 	m.up.backOff(key, m.opt.CheckInterval, failed)
 	return nil
 }

@@ -162,8 +162,8 @@ func (m *Mirror) compare(ctx context.Context, repository, tag string) (resolved,
 	} else {
 		m.doubt.failed(images.ImageRef{Repository: repository, Tag: tag}, have != nil, err)
 	}
-	var failed *remote.Error
-	if have == nil || !errors.As(err, &failed) {
+	failed, ok := errors.AsType[*remote.Error](err)
+	if have == nil || !ok {
 		return now, err
 	}
 	m.up.backOff(key, m.opt.CheckInterval, failed)

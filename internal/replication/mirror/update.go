@@ -201,8 +201,7 @@ func (m *Mirror) isServable(ctx context.Context, u *update) bool {
 		before := m.counters.received.Load()
 		select {
 		case <-u.done:
-			var failed *remote.Error
-			return !errors.As(u.err, &failed)
+			return !errors.As(u.err, new(*remote.Error))
 		case <-ctx.Done():
 			return false
 		case <-time.After(progressWindow):

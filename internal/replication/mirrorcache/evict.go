@@ -397,9 +397,8 @@ func (e *eviction) remove(ctx context.Context, repository string, parts []part) 
 	}
 	for i, p := range parts {
 		err := e.collector.Evict(ctx, gc.Eviction{Repository: repository, Digest: p.digest, By: e.by, SkipTrash: e.cut, MirroredAt: mirroredAt})
-		var used *images.InUseError
 		switch {
-		case errors.As(err, &used), errors.Is(err, gc.ErrPushed):
+		case errors.As(err, new(*images.InUseError)), errors.Is(err, gc.ErrPushed):
 			if i == 0 {
 				return false, nil
 			}

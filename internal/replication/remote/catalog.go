@@ -110,8 +110,8 @@ func (c *Client) catalog(ctx context.Context) ([]string, error) {
 		err := jsonlimit.Unmarshal(page.Repositories, &names, maxNames)
 		return names, err
 	})
-	var untrusted *tls.CertificateVerificationError
-	if errors.Is(err, ErrNotFound) || errors.As(err, new(*Error)) && !errors.Is(err, ErrUnavailable) && !errors.As(err, &untrusted) {
+	isRefused := errors.As(err, new(*Error)) && !errors.Is(err, ErrUnavailable) && !errors.As(err, new(*tls.CertificateVerificationError))
+	if errors.Is(err, ErrNotFound) || isRefused {
 		return nil, fmt.Errorf("%w: %w", ErrNoCatalog, c.unexplained(err))
 	}
 	return names, err

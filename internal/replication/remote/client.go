@@ -414,8 +414,7 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 			// other request can succeed.
 			return fmt.Errorf("%w: %w", ErrUnavailable, err)
 		}
-		var untrusted *tls.CertificateVerificationError
-		if errors.As(err, &untrusted) {
+		if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 			return err
 		}
 		failedAt := time.Now()

@@ -275,10 +275,9 @@ func (u *Endpoint) sendNow(ctx context.Context, method, name string, target *url
 		return nil, err
 	}
 	resp, err := u.tryRenewing(client, req, name == "")
-	var refused *Error
 	// If the registry has denied the request, the password may have expired. Obtain the credentials
 	// again, and retry once if they have changed.
-	if errors.As(err, &refused) && refused.IsDenied() && !errors.Is(err, errRedirectTarget) && u.credentials != nil {
+	if refused, ok := errors.AsType[*Error](err); ok && refused.IsDenied() && !errors.Is(err, errRedirectTarget) && u.credentials != nil {
 		if other, err := u.authorized(ctx, true); err == nil && other != client {
 			return u.tryRenewing(other, req.Clone(ctx), name == "")
 		}

@@ -114,12 +114,11 @@ func (e *Error) Failure() (status int, message, retryAfter string) {
 // fault explains why there was no usable response. It returns a phrase such as "cannot be reached",
 // which the caller appends to the registry's name.
 func (e *Error) fault() string {
-	var untrusted *tls.CertificateVerificationError
 	var broken *net.OpError
 	switch {
 	case e.Sent != "":
 		return "sent " + e.Sent
-	case errors.As(e.Err, &untrusted):
+	case errors.As(e.Err, new(*tls.CertificateVerificationError)):
 		return "has a certificate that this cache does not trust"
 	case errors.Is(e.Err, io.ErrUnexpectedEOF), errors.Is(e.Err, io.EOF), errors.As(e.Err, &broken) && broken.Op != "dial":
 		return "closed the connection before its response was complete"
@@ -160,8 +159,8 @@ func (e *Error) IsFinal() bool {
 
 // IsFinal reports whether an error is an *Error for which a retry would not help.
 func IsFinal(err error) bool {
-	var e *Error
-	return errors.As(err, &e) && e.IsFinal()
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.IsFinal()
 }
 
 // IsDenied reports whether the registry has rejected the credentials, or requires a login.

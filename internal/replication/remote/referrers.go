@@ -67,8 +67,8 @@ func lacksReferrersAPI(err error) bool {
 		return true
 	}
 	unsupported := []int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotAcceptable, http.StatusNotImplemented}
-	var refused *Error
-	return errors.As(err, &refused) && (refused.unchallenged || slices.Contains(unsupported, refused.Status))
+	refused, ok := errors.AsType[*Error](err)
+	return ok && (refused.unchallenged || slices.Contains(unsupported, refused.Status))
 }
 
 // referrersTag returns the tag under which a registry without the referrers API stores the list of

@@ -192,9 +192,8 @@ func (u *Endpoint) Size(ctx context.Context, repository string, d digest.Digest)
 	// Request only the first byte. If upstream ignores the range, the body is not read.
 	source := blobSource{up: u, repository: repository, digest: d}
 	content, err := source.open(ctx, 0, 1)
-	var refused *Error
 	// If even the first byte is out of range, the blob may be empty. Report its size as unknown.
-	if errors.As(err, &refused) && refused.Status == http.StatusRequestedRangeNotSatisfiable {
+	if refused, ok := errors.AsType[*Error](err); ok && refused.Status == http.StatusRequestedRangeNotSatisfiable {
 		return -1, nil
 	}
 	if err != nil {

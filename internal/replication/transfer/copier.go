@@ -296,8 +296,7 @@ var refusals = []error{
 // IsRefusal reports whether an error was caused by the source, the content, or a policy, as opposed
 // to the storage of the target. Other images can then still be copied.
 func IsRefusal(err error) bool {
-	var missing *images.MissingError
-	return errors.As(err, &missing) || slices.ContainsFunc(refusals, func(e error) bool { return errors.Is(err, e) })
+	return errors.As(err, new(*images.MissingError)) || slices.ContainsFunc(refusals, func(e error) bool { return errors.Is(err, e) })
 }
 
 // RetryStorage calls try, and retries it with exponential backoff if the target's storage fails. It

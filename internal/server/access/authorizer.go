@@ -394,8 +394,8 @@ func (a *Authorizer) Challenge(r *http.Request, repository string) http.Header {
 	if a.opt.External == nil {
 		return http.Header{"Www-Authenticate": {a.challenge(r, access, "")}}
 	}
-	var refusal *api.Refusal
-	if _, err := a.opt.External(r, access); errors.As(err, &refusal) {
+	_, err := a.opt.External(r, access)
+	if refusal, ok := errors.AsType[*api.Refusal](err); ok {
 		return refusal.Header
 	}
 	return nil

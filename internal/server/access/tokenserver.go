@@ -94,8 +94,9 @@ func (a *Authorizer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (a *Authorizer) refuseLogin(w http.ResponseWriter, r *http.Request, err error) {
-	var refusal *api.Refusal
-	if err = a.refusal(r, nil, err); !errors.As(err, &refusal) {
+	err = a.refusal(r, nil, err)
+	refusal, ok := errors.AsType[*api.Refusal](err)
+	if !ok {
 		a.opt.Logger.Error("cannot check a login", "path", r.URL.Path, "error", err)
 		w.Header().Set("Retry-After", "5")
 		refuseToken(w, http.StatusServiceUnavailable, "temporarily_unavailable", "the registry cannot check logins now: its log says why")

@@ -222,8 +222,8 @@ func (c *call) brokenBody() *Problem {
 
 // refused converts an error from Options.Authorize to an error response.
 func (c *call) refused(err error) error {
-	var r *Refusal
-	if !errors.As(err, &r) {
+	r, ok := errors.AsType[*Refusal](err)
+	if !ok {
 		return err
 	}
 	p := newProblem(http.StatusUnauthorized, codeUnauthorized, r.Message, c.detail())

@@ -435,8 +435,8 @@ func (c *call) whenDurable(report func(*http.Request)) {
 
 // reportRefusal calls Options.Refused if err is a policy violation.
 func (c *call) reportRefusal(err error) {
-	var rule *images.PolicyError
-	if !errors.As(err, &rule) {
+	rule, ok := errors.AsType[*images.PolicyError](err)
+	if !ok {
 		return
 	}
 	e := Event{Action: ActionPush, Repository: c.route.name, Digest: c.digest, User: c.grant.User, Rule: c.grant.Rule, Blob: c.route.kind != kindManifest}

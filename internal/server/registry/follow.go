@@ -121,8 +121,9 @@ func (h *Registry) ServeTokens(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	if err != nil {
-		refusal, code := new(api.Refusal), "DENIED"
-		if !errors.As(err, &refusal) {
+		code := "DENIED"
+		refusal, ok := errors.AsType[*api.Refusal](err)
+		if !ok {
 			refusal, code = &api.Refusal{Status: http.StatusServiceUnavailable, Message: "the tokens cannot be read now; try again later"}, "UNAVAILABLE"
 			w.Header().Set("Retry-After", "5")
 		}

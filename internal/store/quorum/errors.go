@@ -73,6 +73,6 @@ func (r *unreadableCopy) unavailable() error {
 // LostEverywhere reports whether err says that every group has answered and that no group had a
 // valid copy. This proves that the data is lost only if Groups.CheckHealthy also returns nil.
 func LostEverywhere(err error) bool {
-	var q *Error
-	return errors.As(err, &q) && !slices.ContainsFunc(q.Errs, func(err error) bool { return err == nil || !kv.IsLost(err) })
+	q, ok := errors.AsType[*Error](err)
+	return ok && !slices.ContainsFunc(q.Errs, func(err error) bool { return err == nil || !kv.IsLost(err) })
 }

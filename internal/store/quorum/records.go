@@ -366,8 +366,8 @@ func (gs *Groups) exchange(ctx context.Context, rec, base *format.Record) (n int
 
 // onlyDamage reports whether an operation has missed its quorum solely because copies were damaged.
 func onlyDamage(err error) bool {
-	var q *Error
-	if !errors.As(err, &q) {
+	q, ok := errors.AsType[*Error](err)
+	if !ok {
 		return false
 	}
 	damage := false

@@ -86,11 +86,10 @@ func (v *Verifier) Search(ctx context.Context, q Query) (r Result, err error) {
 		if err == nil {
 			a, err = v.artifact(ctx, &q, c.digest)
 		}
-		var limit LimitError
 		switch {
 		case errors.Is(err, images.ErrManifestUnknown):
 			continue
-		case errors.As(err, &limit):
+		case errors.As(err, new(LimitError)):
 			r.Incomplete = err
 			// The search has reached one of the limits in Query. Continue with any remaining
 			// candidates, because a candidate whose result is cached can be checked without a read.

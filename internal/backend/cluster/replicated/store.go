@@ -395,11 +395,10 @@ func (s *KV) change(ctx context.Context, c consensus.Change) error {
 
 // statusOf converts an error of the Raft member to an error with a wire.Status.
 func statusOf(err error) error {
-	var status wire.Status
 	switch {
 	case errors.Is(err, consensus.ErrStopped):
 		return stoppedError(err)
-	case err == nil, errors.As(err, &status), errors.Is(err, context.Canceled):
+	case err == nil, errors.As(err, new(wire.Status)), errors.Is(err, context.Canceled):
 		return err
 	case errors.Is(err, consensus.ErrUnknownOutcome), errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("%w: %w", wire.ErrTimeout, err)

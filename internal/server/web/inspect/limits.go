@@ -39,8 +39,7 @@ var errBlobTooLarge = contentError(fmt.Sprintf("it is larger than %d MiB", MaxBl
 // isPermanent reports whether an error is caused by the pushed content itself, so that reading the
 // content again would not help.
 func isPermanent(err error) bool {
-	var content contentError
-	return errors.As(err, &content) || errors.Is(err, signatures.ErrTooLarge) ||
+	return errors.As(err, new(contentError)) || errors.Is(err, signatures.ErrTooLarge) ||
 		errors.Is(err, sbom.ErrInvalid) || errors.Is(err, sbom.ErrTooLarge) || errors.Is(err, sbom.ErrUnsupported)
 }
 
@@ -104,13 +103,12 @@ func (in *Inspector) decodeBlob(ctx context.Context, repository string, d digest
 // decodeJSON decodes content into v. It fails if the content has more than limit JSON values. Every
 // error is a contentError, whose text can be shown to the viewer.
 func decodeJSON(content []byte, v any, limit int) error {
-	var syntax *json.SyntaxError
 	switch err := jsonlimit.Unmarshal(content, v, limit); {
 	case err == nil:
 		return nil
 	case errors.Is(err, jsonlimit.ErrTooManyValues):
 		return contentError("it has more than " + humanize.Comma(int64(limit)) + " entries")
-	case errors.As(err, &syntax):
+	case errors.As(err, new(*json.SyntaxError)):
 		return contentError("it is not valid JSON")
 	}
 	return contentError("one of its fields has an invalid value")

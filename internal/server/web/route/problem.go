@@ -69,15 +69,13 @@ func (r *Request) forPeople(err error) error {
 
 func (rt *Router) explain(r *http.Request, err error) *Problem {
 	var known *Problem
-	var policy *images.PolicyError
-	var used *images.InUseError
 	switch {
 	case errors.As(err, &known):
 		return known
 	case errors.Is(err, images.ErrNameUnknown), errors.Is(err, images.ErrTagUnknown), errors.Is(err, images.ErrManifestUnknown),
 		errors.Is(err, images.ErrNameInvalid), errors.Is(err, images.ErrTagInvalid), errors.Is(err, images.ErrDigestInvalid):
 		return NewProblem(http.StatusNotFound, "This name does not exist, or you do not have permission to see it.")
-	case errors.As(err, &policy), errors.As(err, &used), errors.Is(err, images.ErrBeingDeleted):
+	case errors.As(err, new(*images.PolicyError)), errors.As(err, new(*images.InUseError)), errors.Is(err, images.ErrBeingDeleted):
 		return NewProblem(http.StatusConflict, err.Error())
 	case errors.Is(err, images.ErrTooLate), errors.Is(err, images.ErrNotDeleted), errors.Is(err, images.ErrPrecondition):
 		return NewProblem(http.StatusConflict, err.Error())
