@@ -102,8 +102,8 @@ func checkPath(p string) error {
 
 // parent returns the directory of a path. For a top-level path, it returns "", which is the root.
 func parent(p string) string {
-	if i := strings.LastIndexByte(p, '/'); i >= 0 {
-		return p[:i]
+	if dir, _, ok := strings.CutLast(p, "/"); ok {
+		return dir
 	}
 	return ""
 }

@@ -109,14 +109,14 @@ func ParseRemote(s string) (Remote, error) {
 	family := ""
 	given := true
 	if strings.Count(s, ":") == 1 || strings.HasSuffix(s[:strings.LastIndexByte(s, ':')+1], "]:") {
-		host, port, _ = cutLast(s)
+		host, port, _ = strings.CutLast(s, ":")
 		given = false
 	} else {
 		var ok bool
-		if s, family, ok = cutLast(s); !ok {
+		if s, family, ok = strings.CutLast(s, ":"); !ok {
 			return fail("no port")
 		}
-		host, port, _ = cutLast(s)
+		host, port, _ = strings.CutLast(s, ":")
 	}
 	if strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") {
 		host = host[1 : len(host)-1]
@@ -141,14 +141,6 @@ func ParseRemote(s string) (Remote, error) {
 		r.Family = FamilyIPv6
 	}
 	return r, nil
-}
-
-func cutLast(s string) (before, after string, found bool) {
-	i := strings.LastIndexByte(s, ':')
-	if i < 0 {
-		return s, "", false
-	}
-	return s[:i], s[i+1:], true
 }
 
 // Dial returns the arguments for net.Dial.

@@ -23,8 +23,8 @@ import (
 // that subdirectory has no hosts.toml.
 func findHostsFile(dirs []string, registry string) (string, error) {
 	names := []string{registry, "_default"}
-	if i := strings.LastIndexByte(registry, ':'); i > 0 {
-		names = slices.Insert(names, 0, registry[:i]+"_"+registry[i+1:]+"_")
+	if host, port, ok := strings.CutLast(registry, ":"); ok && host != "" {
+		names = slices.Insert(names, 0, host+"_"+port+"_")
 	}
 	for _, dir := range dirs {
 		for _, name := range names {

@@ -56,8 +56,8 @@ type Selection struct {
 // ParseSelection parses NAME[:TAG] or NAMESPACE/NAME[:TAG].
 func ParseSelection(s string) (Selection, error) {
 	name, tag := s, ""
-	if i := strings.LastIndexByte(s, ':'); i >= 0 && !strings.Contains(s[i:], "/") {
-		name, tag = s[:i], s[i+1:]
+	if before, after, ok := strings.CutLast(s, ":"); ok && !strings.Contains(after, "/") {
+		name, tag = before, after
 		if !tagPattern.MatchString(tag) {
 			return Selection{}, fmt.Errorf("%q: %q is not a tag", s, tag)
 		}

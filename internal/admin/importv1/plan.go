@@ -162,8 +162,8 @@ func cannotList(what string, err error) error {
 
 // splitTag splits a name of the form repository:tag, such as Tag.From or Tag.To, at its last colon.
 func splitTag(s string) (repo, tag string) {
-	i := strings.LastIndexByte(s, ':')
-	return s[:i], s[i+1:]
+	repo, tag, _ = strings.CutLast(s, ":")
+	return repo, tag
 }
 
 // planTag returns the work for a tag, or nil if there is nothing to do.

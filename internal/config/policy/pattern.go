@@ -188,8 +188,8 @@ func CheckTags(pattern string) error {
 	if err := checkPattern(pattern); err != nil {
 		return err
 	}
-	if i := strings.LastIndexByte(pattern, ':'); i >= 0 && i+1 < len(pattern) && !strings.ContainsAny(pattern, "[{") {
-		return fmt.Errorf("omit the repository; write %s", pattern[i+1:])
+	if _, tag, _ := strings.CutLast(pattern, ":"); tag != "" && !strings.ContainsAny(pattern, "[{") {
+		return fmt.Errorf("omit the repository; write %s", tag)
 	}
 	if strings.Contains(".-", pattern[:1]) {
 		return errors.New("a tag cannot start with a dot or a hyphen; * matches any characters")

@@ -46,8 +46,8 @@ const maxScopes = 50
 func parseScopes(texts []string) (scopes []Scope, err error) {
 	for _, s := range strings.Fields(strings.Join(texts, " ")) {
 		kind, rest, ok := strings.Cut(s, ":")
-		at := strings.LastIndexByte(rest, ':')
-		if !ok || at < 0 {
+		name, actions, hasActions := strings.CutLast(rest, ":")
+		if !ok || !hasActions {
 			return nil, errors.New("a scope has the form repository:NAME:pull,push")
 		}
 		if len(scopes) == maxScopes || len(rest) > 1024 {
@@ -55,7 +55,7 @@ func parseScopes(texts []string) (scopes []Scope, err error) {
 		}
 		// Drop the optional resource class, such as "(plugin)" in "repository(plugin)".
 		kind, _, _ = strings.Cut(kind, "(")
-		scopes = append(scopes, Scope{kind, rest[:at], strings.Split(rest[at+1:], ",")})
+		scopes = append(scopes, Scope{kind, name, strings.Split(actions, ",")})
 	}
 	return scopes, nil
 }

@@ -148,8 +148,8 @@ func isPort(s string) bool {
 }
 
 func hasPort(host string) bool {
-	i := strings.LastIndexByte(host, ':')
-	return i >= 0 && isPort(host[i+1:]) && !strings.HasSuffix(host, "]")
+	_, port, ok := strings.CutLast(host, ":")
+	return ok && isPort(port) && !strings.HasSuffix(host, "]")
 }
 
 func defaultPort(scheme string) string {

@@ -66,11 +66,11 @@ func parseRoute(path string) (route, bool) {
 	if name, ok := strings.CutSuffix(path, "/_elliptics/follow/inventory"); ok {
 		return route{kind: kindInventory, name: name}, true
 	}
-	rest, last, ok := cutLast(path)
+	rest, last, ok := strings.CutLast(path, "/")
 	if !ok {
 		return route{}, false
 	}
-	name, word, ok := cutLast(rest)
+	name, word, ok := strings.CutLast(rest, "/")
 	if !ok {
 		return route{}, false
 	}
@@ -89,7 +89,7 @@ func parseRoute(path string) (route, bool) {
 	case word == "blobs" && last != "":
 		return route{kind: kindBlob, name: name, ref: last}, true
 	case word == "uploads":
-		if name, word, ok = cutLast(name); ok && word == "blobs" {
+		if name, word, ok = strings.CutLast(name, "/"); ok && word == "blobs" {
 			if last == "" {
 				return route{kind: kindUploads, name: name}, true
 			}
@@ -97,14 +97,6 @@ func parseRoute(path string) (route, bool) {
 		}
 	}
 	return route{}, false
-}
-
-func cutLast(path string) (before, after string, ok bool) {
-	i := strings.LastIndexByte(path, '/')
-	if i < 0 {
-		return "", "", false
-	}
-	return path[:i], path[i+1:], true
 }
 
 // access returns the permissions that a request needs.

@@ -156,8 +156,8 @@ func (q *Query) addIdentifier(word string) (known bool, err error) {
 	}
 	// An @ separates the name from the version, unless it is the first character, as in the npm
 	// package @types/node.
-	if at := strings.LastIndexByte(word, '@'); at > 0 {
-		return true, q.addPackage(word[:at], word[at+1:])
+	if name, version, ok := strings.CutLast(word, "@"); ok && name != "" {
+		return true, q.addPackage(name, version)
 	}
 	return false, nil
 }
