@@ -194,7 +194,7 @@ func (l *leader) finishRound(ctx context.Context) {
 	r.CleanupError = errorText(cleanupErr)
 	l.report = r
 	l.mu.Unlock()
-	signal(l.changed)
+	loop.Wake(l.changed)
 	l.uploads.describe(&r)
 	switch {
 	case errors.Is(l.scheduler.failure, errDrill):
@@ -208,9 +208,9 @@ func (l *leader) finishRound(ctx context.Context) {
 	switch {
 	case l.scheduler.failure != nil:
 	case l.scheduler.publisher.sweepDue:
-		signal(l.needSweep)
+		loop.Wake(l.needSweep)
 	case l.isCheckDue():
-		signal(l.needCheck)
+		loop.Wake(l.needCheck)
 	}
 }
 

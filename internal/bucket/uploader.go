@@ -9,6 +9,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/contents"
@@ -101,14 +102,6 @@ func newUploader(w *blobWriter, evictAbove int64, maxPause time.Duration) *uploa
 func broadcast(c *chan struct{}) {
 	close(*c)
 	*c = make(chan struct{})
-}
-
-// signal sends a notification on a channel with a capacity of one, unless one is already pending.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // drain discards the pending notification on a channel, if there is one.
@@ -298,7 +291,7 @@ func (u *uploader) uploadNext(ctx context.Context, queue int) (found bool, err e
 		if inv == u.inventory {
 			u.failed = up
 			u.failure = err
-			signal(u.finished)
+			loop.Wake(u.finished)
 		}
 		u.enqueue(up)
 		return true, err
@@ -324,7 +317,7 @@ func (u *uploader) finish(up *upload) {
 	u.byScan[up.scan]--
 	if u.byScan[up.scan] == 0 {
 		delete(u.byScan, up.scan)
-		signal(u.finished)
+		loop.Wake(u.finished)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"runtime"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 )
 
 // append allocates space in the log for the frame f, and writes the frame with its data. It then
@@ -122,12 +124,7 @@ func (s *DB) requestSync() (done func()) {
 	return func() { s.syncRequests.Add(-1) }
 }
 
-func (s *DB) wakeSyncer() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *DB) wakeSyncer() { loop.Wake(s.wake) }
 
 // syncer implements group commit: it makes pending changes durable, in batches as large as
 // possible.

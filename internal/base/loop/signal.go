@@ -38,6 +38,15 @@ func (s *Signal) Next() <-chan struct{} {
 	}
 }
 
+// Wake notifies the one loop that receives from c, unless a notification is already pending. The
+// channel needs a capacity of one.
+func Wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
 // Rest waits until event is closed or limit has passed, but at least for pause. If event is nil, it
 // waits only for pause. If ctx ends first, it returns context.Cause(ctx).
 func Rest(ctx context.Context, event <-chan struct{}, pause, limit time.Duration) error {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -217,10 +218,7 @@ func (e *Evictor) requestRound() {
 	}
 	e.lastRequest = now
 	e.roundPause = min(max(2*e.roundPause, minRoundPause), maxRoundPause)
-	select {
-	case e.roundWanted <- struct{}{}:
-	default:
-	}
+	loop.Wake(e.roundWanted)
 }
 
 // evict evicts a batch of blobs.

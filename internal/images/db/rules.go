@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -21,10 +22,7 @@ func (db *DB) SetRules(rules *policy.Rules) {
 	db.rules.Store(merged)
 	if !slices.EqualFunc(quotasOf(old), quotasOf(rules), func(a, b policy.Quota) bool { return reflect.DeepEqual(a, b) }) {
 		db.quotaChanges.Add(1)
-		select {
-		case db.quotasChanged <- struct{}{}:
-		default:
-		}
+		loop.Wake(db.quotasChanged)
 	}
 }
 

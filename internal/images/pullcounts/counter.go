@@ -83,10 +83,7 @@ func (c *Counter) Add(repository string) {
 		c.buffered[repository] = counts{}
 	}
 	c.buffered[repository][today]++
-	select {
-	case c.counted <- struct{}{}:
-	default:
-	}
+	loop.Wake(c.counted)
 }
 
 // Day describes the approximate number of pulls of a repository on one day.

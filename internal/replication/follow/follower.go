@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -216,10 +217,7 @@ func (f *Follower) startPasses(ctx context.Context, passed chan<- struct{}) (sto
 		for ctx.Err() == nil {
 			next := time.Now().Add(f.opt.Interval)
 			f.Pass(ctx)
-			select {
-			case passed <- struct{}{}:
-			default:
-			}
+			loop.Wake(passed)
 			_ = sleep.For(ctx, time.Until(next))
 		}
 		for _, r := range f.repositories {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
@@ -119,10 +120,7 @@ func (c *Cache) admit(p Part) {
 	defer c.disk.mu.Unlock()
 	c.disk.admitted[item.Entry()] = p
 	c.disk.unplanned += missing
-	select {
-	case c.disk.wake <- struct{}{}:
-	default:
-	}
+	loop.Wake(c.disk.wake)
 }
 
 func (c *Cache) dismiss(p Part) {

@@ -8,6 +8,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -45,10 +46,7 @@ func (c *Cache) Pulled(repository string, d digest.Digest) {
 	if _, ok := c.pulls[name]; ok || len(c.pulls) < maxCachePulls {
 		c.pulls[name] = ts
 	}
-	select {
-	case c.pulled <- struct{}{}:
-	default:
-	}
+	loop.Wake(c.pulled)
 }
 
 // maxCachePulls limits the number of manifests whose pull times are buffered in memory until they

@@ -9,6 +9,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 )
 
 const (
@@ -210,12 +212,7 @@ func (r *renewer) await(ctx context.Context) *tls.Certificate {
 	return r.certificate()
 }
 
-func (r *renewer) wakeUp() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
-}
+func (r *renewer) wakeUp() { loop.Wake(r.wake) }
 
 // certificate returns the current certificate, or nil if it is missing or has expired.
 func (r *renewer) certificate() *tls.Certificate {

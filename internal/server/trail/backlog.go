@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
@@ -27,7 +28,7 @@ func (o changeOutput) Write(line []byte) (int, error) {
 	} else {
 		w.backlog = append(w.backlog, line...)
 	}
-	signal(w.pending)
+	loop.Wake(w.pending)
 	return len(line), nil
 }
 

@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 )
 
 // Each of these files holds the time from which nothing was recorded.
@@ -86,7 +88,7 @@ func (w *Writer) EndPause(keep time.Duration, isSingleServer bool) error {
 		}
 	}
 	w.writeGaps()
-	signal(w.pending)
+	loop.Wake(w.pending)
 	for _, name := range []string{pauseFile, renamedStopFile, stopFile} {
 		err = cmp.Or(err, ignore(root.Remove(name), fs.ErrNotExist))
 	}

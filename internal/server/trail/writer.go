@@ -122,9 +122,9 @@ func (w *Writer) queue(pull *access.Record) (isFirst bool) {
 		isFirst = false
 	}
 	if len(w.waiting) > 1 {
-		signal(w.urgent)
+		loop.Wake(w.urgent)
 	}
-	signal(w.pending)
+	loop.Wake(w.pending)
 	return isFirst
 }
 
@@ -144,7 +144,7 @@ func (w *Writer) awaitPulls() {
 // drop counts lost records. The caller holds w.mu.
 func (w *Writer) drop(kind Kind, at time.Time, reason string, count int) {
 	w.gaps.add(kind, at, reason, count)
-	signal(w.pending)
+	loop.Wake(w.pending)
 }
 
 // dropLines counts lines of one day that could not be written. The caller holds w.mu.
@@ -161,7 +161,7 @@ func (w *Writer) append(kind Kind, lines []byte) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.lastError = err
-	signal(w.pending)
+	loop.Wake(w.pending)
 	return err
 }
 
@@ -184,7 +184,7 @@ func (w *Writer) run(ctx context.Context) {
 		case <-gapsDue:
 			gapsDue = nil
 			w.writeGaps()
-			signal(w.pending)
+			loop.Wake(w.pending)
 		case <-syncDue:
 			pending = w.pending
 			w.writePulls()
@@ -266,11 +266,4 @@ func (w *Writer) Close() error {
 		return errors.New(describeGap(unwritten[0], ""))
 	}
 	return nil
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

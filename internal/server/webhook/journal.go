@@ -113,7 +113,7 @@ func (j *journal) start(hasFile bool) {
 		if err := j.rewrite(); err != nil {
 			j.logFailure(err)
 		}
-		signal(j.changed)
+		loop.Wake(j.changed)
 	}
 	j.stopWriter = loop.Start(context.Background(), j.runWriter)
 	j.stopUpkeeping = loop.Start(context.Background(), j.runUpkeep)
@@ -157,7 +157,7 @@ func (j *journal) add(r record) int {
 	if j.tail != nil {
 		j.tail = append(j.tail, line...)
 	}
-	signal(j.changed)
+	loop.Wake(j.changed)
 	return len(line)
 }
 
@@ -168,7 +168,7 @@ func (j *journal) await(limit time.Duration) {
 	written := j.written
 	isHanging := !j.busySince.IsZero() && time.Since(j.busySince) >= maxWait
 	j.mu.Unlock()
-	signal(j.flushNow)
+	loop.Wake(j.flushNow)
 	if isHanging {
 		return
 	}
@@ -227,7 +227,7 @@ func (j *journal) fail(err error) {
 	}
 	j.hasGap = true
 	j.pending = nil
-	signal(j.changed)
+	loop.Wake(j.changed)
 }
 
 // failAfter calls fail unless err is nil.
@@ -261,7 +261,7 @@ func (j *journal) runUpkeep(ctx context.Context) {
 			return
 		}
 		if err := j.settle(slack); err != nil {
-			signal(j.changed)
+			loop.Wake(j.changed)
 			_ = sleep.For(ctx, retryDelay) // The next round notices a shutdown.
 		}
 	}

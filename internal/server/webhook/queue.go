@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
@@ -80,13 +81,6 @@ func newQueue(o owner, shared *queues) *queue {
 	return &queue{owner: o, shared: shared, wake: make(chan struct{}, 1), intents: make(map[uint64]intent), restoredIntents: make(map[uint64]intent)}
 }
 
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // add appends an event, or counts it as lost if the queue is full. Minor events make room for the
 // others.
 func (q *queue) add(e queuedEvent, isDurable bool) {
@@ -104,7 +98,7 @@ func (q *queue) add(e queuedEvent, isDurable bool) {
 		return
 	}
 	q.pushNew(e, isDurable)
-	signal(q.wake)
+	loop.Wake(q.wake)
 }
 
 // next returns the oldest event, or nil if the queue is empty or held back.
@@ -157,7 +151,7 @@ func isRestored(e *queuedEvent) bool { return e.isRestored }
 func (q *queue) release(decisions []decision) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	signal(q.wake)
+	loop.Wake(q.wake)
 	if !q.hasRestored() { // The registry is passive, or a reload has removed the webhook.
 		return
 	}

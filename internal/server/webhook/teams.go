@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -278,7 +279,7 @@ func (n *Notifier) Test(r *http.Request, id, user string) (_ Delivery, wasSent b
 	answer, err := e.sendUnlessStopped(r.Context(), encoded)
 	d := e.record(encoded, answer, err)
 	if d.Accepted {
-		signal(e.retryNow)
+		loop.Wake(e.retryNow)
 	}
 	return d, true
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 )
 
 // Once a lagging group has maxLaggingWrites writes in flight, further writes wait for it. Those
@@ -58,10 +60,7 @@ func (b *backlog) add(cost, load int) {
 	b.cost += cost
 	b.load += load
 	b.mu.Unlock()
-	select {
-	case b.changed <- struct{}{}:
-	default:
-	}
+	loop.Wake(b.changed)
 }
 
 // queue waits until a write of size bytes may be sent to a group. The context "undecided" ends when

@@ -199,11 +199,6 @@ func (q *Queue) serve(ctx context.Context, held []*heldPull) int {
 	return count
 }
 
-func (h *heldPull) wake() {
-	select {
-	case h.scanned <- struct{}{}:
-	default:
-	}
-}
+func (h *heldPull) wake() { loop.Wake(h.scanned) }
 
 func isUnscanned(r scans.Result) bool { return r.Summary == nil && r.Failure == nil && !r.IsDamaged }

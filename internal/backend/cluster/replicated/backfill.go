@@ -74,14 +74,7 @@ func (b *backfill) request() {
 	b.mu.Lock()
 	b.requested++
 	b.mu.Unlock()
-	b.signal()
-}
-
-func (b *backfill) signal() {
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
+	loop.Wake(b.wake)
 }
 
 // reset discards the result of the last chunk comparison and requests a new comparison. It is
@@ -208,7 +201,7 @@ func (s *KV) runBackfill() {
 		if err != nil {
 			_ = sleep.For(s.ctx, retry)
 			retry = min(2*retry, maxBackfillRetry)
-			b.signal()
+			loop.Wake(b.wake)
 			continue
 		}
 		b.mu.Lock()

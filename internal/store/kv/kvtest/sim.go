@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 )
 
 // Sim is a deterministic simulation of groups. Every request waits until a seeded scheduler
@@ -161,12 +163,7 @@ func (s *Sim) Chance(p float64) bool { return p > 0 && s.Rand.Float64() < p }
 
 // Signal makes a blocked call of Wait return. Every goroutine that the scheduler starts calls
 // Signal when it exits.
-func (s *Sim) Signal() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *Sim) Signal() { loop.Wake(s.wake) }
 
 // RunUntilBlocked waits until all goroutines are blocked. It reports whether any request is
 // pending.
