@@ -57,15 +57,13 @@ type Status struct {
 	Running bool `json:"running"`
 	// The time up to which all changes can be restored.
 	//
-	// Synced is the time up to which the registry is backed up. All changes that were acknowledged
-	// before that time, except for the data listed in Problems, can be restored from Snapshot or a
-	// later snapshot. Synced is zero until the first snapshot is complete.
+	// Snapshot or a later snapshot has all changes that were acknowledged before that time, except
+	// for the data listed in Problems. Synced is zero until the first snapshot is complete.
 	Synced   time.Time `json:"synced,omitzero"`
 	Snapshot string    `json:"snapshot,omitempty"` // the snapshot that contains those changes
 	// Whether the bucket has been listed. Otherwise, the next four counts are unknown.
 	//
-	// Counted reports whether Blobs, Bytes, PendingBlobs, and PendingBytes are known. They are
-	// unknown until the bucket has been listed, which happens again after each start and each Sync.
+	// The bucket is listed again after each start and each Sync.
 	Counted bool `json:"counted"`
 	// The number of the bucket's blobs, including those that only old snapshots need.
 	Blobs        int   `json:"blobs"`
@@ -74,15 +72,11 @@ type Status struct {
 	PendingBytes int64 `json:"pending_bytes"`
 	// Whether some blobs may be only in the bucket.
 	//
-	// Evicts reports whether some blobs may be only in the bucket. While it is true, the registry
-	// needs its bucket, and must not be downgraded to a version without eviction.
+	// While it is true, the registry needs its bucket, and must not be downgraded to a version
+	// without eviction.
 	Evicts bool `json:"evicts"`
 	// The number of blobs that are only in the bucket. It can include blobs that were removed or
 	// pushed again during the last day.
-	//
-	// EvictedBlobs and EvictedBytes count the blobs that are only in the bucket. The counts can be
-	// too high, because a blob that was removed or pushed again may still be counted for up to a
-	// day.
 	EvictedBlobs   int             `json:"evicted_blobs"`
 	EvictedBytes   int64           `json:"evicted_bytes"`
 	ReturningBlobs int             `json:"returning_blobs,omitempty"` // how many of the evicted blobs are being copied back to the disk
@@ -92,8 +86,7 @@ type Status struct {
 	CleanupError   string          `json:"cleanup_error,omitempty"`   // why old snapshots and objects are not deleted
 	// Which objects have disappeared from the bucket, and have not been uploaded again.
 	//
-	// MissingObjects describes objects that have disappeared from the bucket, and have not been
-	// uploaded again. Unless it is "", Snapshot may be incomplete.
+	// Unless it is "", Snapshot may be incomplete.
 	MissingObjects string `json:"missing_objects,omitempty"`
 	// The first items that cannot be backed up.
 	Problems     []images.Problem `json:"problems,omitempty"`

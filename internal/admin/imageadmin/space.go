@@ -41,8 +41,7 @@ type SpaceReport struct {
 	Evicted *EvictedSpace `json:"evicted,omitempty"`
 	// The bytes of the audit trail on the machine that answers.
 	//
-	// AuditTrail is the size in bytes of this machine's audit trail, which no other size includes.
-	// It is absent if "du" is limited to some repositories.
+	// No other size includes them. The field is absent if "du" is limited to some repositories.
 	AuditTrail int64 `json:"audit_trail,omitempty"`
 	// Quotas are the quotas that apply to the listed repositories, the fullest first.
 	Quotas []usage.QuotaUsage `json:"quotas,omitempty"`

@@ -50,9 +50,8 @@ type Copied struct {
 	Refused string `json:"refused,omitempty"`
 	// Why the pull rules cannot decide yet. Only the status 202 has it.
 	//
-	// Waiting says why the rules cannot decide yet under IfAccepted. The tag is then unchanged, and
-	// the caller repeats the request, with Digest in its source, and Previous or Digest as
-	// Replaces.
+	// It is set only under IfAccepted. The tag is then unchanged, and the caller repeats the
+	// request, with Digest in its source, and Previous or Digest as Replaces.
 	Waiting   string   `json:"waiting,omitempty"`
 	Upcoming  string   `json:"upcoming,omitempty"`   // when and why a pull rule will begin to refuse the copy
 	PullRules []string `json:"pull_rules,omitempty"` // the destination's enforced pull rules
@@ -62,7 +61,7 @@ type Copied struct {
 	OverQuota string `json:"over_quota,omitempty"`
 	// Further warnings for people.
 	//
-	// Notes are further warnings, whose wording is the same for all images of a repository.
+	// Their wording is the same for all images of a repository.
 	Notes     []string `json:"notes,omitempty"`
 	Published bool     `json:"published,omitempty"` // the copy can be pulled without a login, unlike its source
 	Immutable bool     `json:"immutable,omitempty"` // a rule makes the tag immutable

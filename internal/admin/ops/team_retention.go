@@ -35,8 +35,6 @@ type SaveRetentionRequest struct {
 	Team  string `json:"team" param:"required"`
 	Rules string `json:"rules" param:"required"` // a JSON array of RetentionRule
 	// The version of the current rules, if there are any. Another version gets 409.
-	//
-	// Version identifies the rules that are replaced. It is empty if the team has none.
 	Version string `json:"version,omitempty" param:"blank"`
 }
 

@@ -107,8 +107,8 @@ type Recovery struct {
 	Taken time.Time `json:"taken"`
 	// The first images that were left out.
 	//
-	// Problems lists the first few images that were left out, and the tags that were reset to
-	// earlier images as a result. ProblemCount is the total number of such problems.
+	// The list includes the tags that were reset to earlier images as a result. ProblemCount is the
+	// total number of such problems.
 	Problems     []images.Problem `json:"problems,omitempty"`
 	ProblemCount int              `json:"problem_count"`
 	// Whether the previous registry is known not to have stopped in order.

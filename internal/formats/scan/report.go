@@ -20,9 +20,6 @@ type Report struct {
 	Packages []Package `json:"packages" jsonschema:"maxItems=50000"` // all packages, including those without findings
 	Findings []Finding `json:"findings" jsonschema:"maxItems=50000"`
 	// A fingerprint of the VEX documents that the scanner has applied.
-	//
-	// VEX is a fingerprint of the VEX documents that the scanner has applied, or "" if there were
-	// none. Suppressed is the number of findings that they have removed from the report.
 	VEX        string `json:"vex,omitempty" jsonschema:"maxLength=100"`
 	Suppressed int    `json:"suppressed,omitempty" jsonschema:"minimum=0,maximum=50000"` // the number of findings that those documents have removed
 }
@@ -34,8 +31,7 @@ type Package struct {
 	Type    string `json:"type,omitempty"` // the type of its package URL, such as deb or npm
 	// The source package from which a distribution has built it.
 	//
-	// SourcePackage and SourceVersion name the source package of a distribution's binary package,
-	// such as xz-utils for liblzma5. Advisories of distributions name source packages.
+	// For example, it is xz-utils for liblzma5. Advisories of distributions name source packages.
 	SourcePackage string `json:"source_package,omitempty"`
 	SourceVersion string `json:"source_version,omitempty"` // the version of the source package
 }

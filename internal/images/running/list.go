@@ -202,9 +202,8 @@ type Environment struct {
 	Images   int       `json:"images"`   // the references in the last report
 	// The references that are kept until an administrator confirms the list.
 	//
-	// Unconfirmed is the number of references that a report has omitted, but that may still run. An
-	// omission is in doubt if the report was suspicious, or if the reporter had lost the permission
-	// for the repository. These references count as running until Confirm is called.
+	// A report has omitted them, but it was suspicious, or its reporter had lost the permission for
+	// the repository. They count as running until Confirm is called.
 	Unconfirmed int `json:"unconfirmed"`
 	// The references that are kept for a rollback.
 	Departed int `json:"departed"`

@@ -35,8 +35,7 @@ type Missing struct {
 	Deleted time.Time     `json:"deleted,omitzero"` // when the image was deleted, if that is known
 	// The end of the restore period. It is absent if that has passed.
 	//
-	// Until is the time until which "undelete" works, or zero if the image cannot be restored. Each
-	// report that lists the image extends it.
+	// Each report that lists the image extends the period.
 	Until time.Time `json:"until,omitzero"`
 	// Existed is true if the registry is known to have had the image.
 	Existed bool `json:"-"`

@@ -45,8 +45,8 @@ type Result struct {
 	Left       int             `json:"left"`    // the number of images for further requests
 	// The bytes that only the deleted images use.
 	//
-	// Bytes is the size of the data that only the deleted images use in the repository, and Until
-	// is the end of their restore period. Restore sets neither.
+	// They are counted within the repository. Until is the end of the images' restore period.
+	// Restore sets neither field.
 	Bytes int64     `json:"bytes"`
 	Until time.Time `json:"until,omitzero"` // the end of the restore period
 }

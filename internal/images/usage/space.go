@@ -34,13 +34,12 @@ type Space struct {
 	Unique int64 `json:"unique"`
 	// The bytes of deleted images and unfinished pushes.
 	//
-	// Unused is the part of Bytes that belongs only to deleted images and unfinished pushes. It is
-	// set only in a total, not for a single repository.
+	// They are part of Bytes. Only a total has this field, not a single repository.
 	Unused int64 `json:"unused,omitempty"`
 	// The bytes that only untagged images use.
 	//
-	// Untagged is the part of Bytes that only the UntaggedImages use. A total is the sum of its
-	// repositories. Both fields need Reporter.WithUntagged.
+	// They are part of Bytes. A total is the sum of its repositories. This field and UntaggedImages
+	// need Reporter.WithUntagged.
 	Untagged       int64 `json:"untagged,omitempty"`
 	UntaggedImages int   `json:"untagged_images,omitempty"`
 	// Estimated is true if Unused, and therefore Bytes, was extrapolated from a sample. It is set

@@ -43,9 +43,6 @@ type Status struct {
 	// and not running.
 	State State `json:"state"`
 	// The time since synced, or since started before the first complete pass.
-	//
-	// Lag is the number of seconds since Synced. Before the first complete pass, it counts from
-	// Started instead.
 	Lag      float64   `json:"lag_seconds"`
 	Interval float64   `json:"interval_seconds"`
 	Started  time.Time `json:"started,omitzero"` // when the source was first followed
@@ -90,9 +87,6 @@ type Report struct {
 	// deltas on.
 	Deltas string `json:"deltas,omitempty"`
 	// Up to 10 examples for each of problems, copying, held, and paused.
-	//
-	// Details gives up to maxDetails examples, each with an explanation, for every counter of the
-	// report except Kept and Public.
 	Details []Detail `json:"details,omitempty"`
 }
 

@@ -31,16 +31,10 @@ type Change struct {
 	// One line for people. Its wording can change.
 	Summary string `json:"summary"`
 	// The number of affected units.
-	//
-	// Count is the number of affected units. Hidden of them are in repositories that the caller may
-	// not pull. Items names the others, up to a limit.
 	Count  int    `json:"count"`
 	Hidden int    `json:"hidden"` // how many of them are in repositories that you may not pull
 	Items  []Item `json:"items"`  // the other units, up to a limit
 	// The IDs of the client's affected tokens.
-	//
-	// Tokens lists the IDs of the client's affected tokens. TokenUsed is the last day, in UTC, on
-	// which one of them was used.
 	Tokens    []string  `json:"tokens,omitempty"`
 	TokenUsed time.Time `json:"token_used,omitzero"` // the last day on which one of these tokens was used
 }

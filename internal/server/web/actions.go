@@ -54,9 +54,6 @@ type DeleteResult struct {
 	Digests []string `json:"digests"`           // the selected digests that were deleted
 	Missing []string `json:"missing,omitempty"` // the selected tags and digests that did not exist
 	// Set if the deletion stopped early, or if nothing existed.
-	//
-	// Error is set if the deletion stopped early, or if none of the selected tags and images
-	// existed. Left is the number of selected tags and images that remain after an early stop.
 	Error   string       `json:"error,omitempty"`
 	Code    apicode.Code `json:"code,omitempty"`
 	Left    int          `json:"left,omitempty"`    // the number of selected entries that remain because the deletion stopped

@@ -18,8 +18,7 @@ type Deleted struct {
 	More   bool           `json:"more,omitempty"` // older deletions are not listed
 	// When the list was read. Absent while it is still being read.
 	//
-	// Read is when the list was read from the storage, or zero if it is still being read. The list
-	// lacks any deletions that other machines have performed since then.
+	// The list lacks any deletions that other machines have performed since then.
 	Read    time.Time       `json:"read,omitzero"`
 	Notices display.Notices `json:"notices,omitempty"` // says what was cut or could not be read
 	Reading bool            `json:"-"`                 // a refresh is in progress
@@ -40,9 +39,8 @@ type DeletedImage struct {
 	By      string        `json:"by,omitempty"`
 	// The end of the restore period.
 	//
-	// Until is the end of the restore period. It is zero if only a tag was deleted, because the tag
-	// can be restored for as long as its image exists. It is also zero if the image has been
-	// removed permanently.
+	// It is zero if only a tag was deleted, because the tag can be restored for as long as its
+	// image exists. It is also zero if the image has been removed permanently.
 	Until time.Time `json:"until,omitzero"`
 }
 

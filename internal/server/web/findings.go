@@ -34,9 +34,6 @@ type Finding struct {
 	scan.Finding
 	Advisory string `json:"advisory,omitempty"` // the URL of a public description
 	// The exceptions for the vulnerability, and for the whole image.
-	//
-	// Exceptions lists the exceptions to pull rules that apply to this finding. An exception either
-	// tolerates this vulnerability, or exempts the whole image from a rule.
 	Exceptions []pullrules.Exception `json:"exceptions,omitempty"`
 }
 

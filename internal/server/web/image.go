@@ -61,15 +61,8 @@ type Image struct {
 	Attached    []inspect.Attached  `json:"attached,omitempty"`
 	Provenance  *inspect.Provenance `json:"provenance,omitempty"`
 	// The verdicts for digest. For a signature or an attestation, its own verdicts for subject.
-	//
-	// Signatures are the results of verifying the signatures that are attached to the page's
-	// manifest (the field Digest). If the page's manifest is itself a signature or an attestation,
-	// the results instead say whether it validly signs its subject (the field Subject).
 	Signatures []inspect.Signature `json:"signatures,omitempty"`
 	// The verdicts for the selected platform. They do not cover the index.
-	//
-	// PlatformSignatures are the results of verifying the signatures on the selected image of an
-	// index. They say nothing about the index or its other images.
 	PlatformSignatures []inspect.Signature `json:"platform_signatures,omitempty"`
 	History            []TagVersion        `json:"history,omitempty"`
 	Notices            display.Notices     `json:"notices,omitempty"` // says what was cut or could not be read

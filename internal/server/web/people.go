@@ -20,7 +20,6 @@ type People struct {
 	Users []policy.Profile `json:"users"`
 	// The users of issuers who have a token, or who are direct members of a team.
 	//
-	// IssuerUsers are the users of issuers who have a token, or who are direct members of a team.
 	// Their profiles omit what their groups at the issuer give them.
 	IssuerUsers []policy.Profile `json:"issuer_users,omitempty"`
 	Filter      string           `json:"filter,omitempty"`

@@ -92,7 +92,7 @@ type Repository struct {
 	Tags int    `json:"tags"` // the number of tags
 	// The tag that was set last.
 	//
-	// The tag that was set last; the HTML page skips build caches, and prefers a version.
+	// The HTML page skips build caches, and prefers a version.
 	Newest string `json:"newest,omitempty"`
 	// Null if it has not been calculated yet.
 	Bytes *int64 `json:"bytes" jsonschema:"nullable"` // the repository's size; nil if it has not been computed yet

@@ -82,8 +82,7 @@ type TagLine struct {
 	By      string    `json:"by,omitempty"`      // who set the tag
 	// When the tag was set, ignoring any restore after a deletion.
 	//
-	// Pushed and PushedBy say when and by whom the tag was pushed. Restoring a deleted tag updates
-	// only Set and By, not these two fields.
+	// A restore updates only Set and By, not Pushed and PushedBy.
 	Pushed   time.Time `json:"pushed"`
 	PushedBy string    `json:"pushed_by,omitempty"`
 	// The last pull of the image or of one of its platforms, up to a day too early. Absent if no

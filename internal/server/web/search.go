@@ -28,9 +28,8 @@ type SearchHit struct {
 	search.Hit
 	// That of the first tag, or else that of the digest.
 	//
-	// Assessment describes the image or index that the hit's first tag points to. If the hit has no
-	// tags, it describes the image with the hit's digest. It is nil if the image cannot be read, or
-	// if the registry has no scans, pull rules, trusted keys, or reports of running images.
+	// It is nil if the image cannot be read, or if the registry has no scans, pull rules, trusted
+	// keys, or reports of running images.
 	Assessment *Assessment `json:"assessment,omitempty"`
 	Path       string      `json:"-"` // the page of the assessed image, relative to /ui/
 }

@@ -19,7 +19,7 @@ import (
 type SpacePage struct {
 	// When the sizes were calculated. Absent while the first calculation runs.
 	//
-	// Read is when the oldest of the figures was computed. It is zero until the sizes are known.
+	// It is the time of the oldest figure.
 	Read time.Time `json:"read,omitzero"`
 	// Total is the usage of the entire registry. Data that several repositories share is counted
 	// once. Only administrators see this field.
@@ -37,7 +37,7 @@ type SpacePage struct {
 	Teams []SpaceLine `json:"teams,omitempty"`
 	// Only administrators get them.
 	//
-	// Budgets can span any repositories, so only administrators see them.
+	// A budget can span any repositories, so others must not see it.
 	Budgets      []gc.Budget     `json:"budgets,omitempty"`
 	Expiring     []gc.Expired    `json:"expiring,omitempty"` // the images that retention rules delete next
 	MoreExpiring int             `json:"more_expiring,omitempty"`

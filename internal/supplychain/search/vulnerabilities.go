@@ -20,9 +20,6 @@ type Overview struct {
 	List     []*Vulnerability `json:"-"`
 	Coverage Coverage         `json:"coverage"`
 	// The number of platform images that run in an environment.
-	//
-	// Running is the number of platform images that run in some environment. RunningUnscanned is
-	// the number of running images whose scan result is missing from the search index.
 	Running          int `json:"running"`
 	RunningUnscanned int `json:"running_unscanned"` // the running images whose findings are unknown
 }
@@ -42,8 +39,7 @@ type Vulnerability struct {
 	Environments []string `json:"environments,omitempty"`
 	// Up to 10 running images.
 	//
-	// Examples are up to 10 of the affected images that are running. If several platforms of a
-	// multi-platform tag are affected, the tag appears only once.
+	// If several platforms of a multi-platform tag are affected, the tag appears only once.
 	Examples     []Example `json:"examples,omitempty"`
 	Repositories []string  `json:"repositories"` // up to 10 affected repositories
 

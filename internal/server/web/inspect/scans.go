@@ -40,7 +40,6 @@ type ScanStatus struct {
 	// The time of the last successful scan. A failed scan keeps its results.
 	//
 	// The remaining fields are set only for a single image, not for an index with several images.
-	// the time of the last successful scan
 	Scanned    time.Time `json:"scanned,omitzero"`
 	Scanner    string    `json:"scanner,omitempty"`
 	Database   time.Time `json:"database,omitzero"` // when the scanner's database was built
