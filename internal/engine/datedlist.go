@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 )
 
 // datedList is the content of a small file: the time of its last addition, followed by one sorted
@@ -40,7 +42,7 @@ func (l *datedList) add(entries []string) bool {
 		return false
 	}
 	l.time = time.Now().UTC()
-	l.entries = slices.Compact(slices.Sorted(slices.Values(slices.Concat(l.entries, entries))))
+	l.entries = distinct.Sorted(l.entries, entries)
 	return true
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -15,9 +16,7 @@ import (
 type lostNodes map[uint32][]string
 
 func (l lostNodes) addresses() []string {
-	all := slices.Concat(slices.Collect(maps.Values(l))...)
-	slices.Sort(all)
-	return slices.Compact(all)
+	return distinct.Sorted(slices.Collect(maps.Values(l))...)
 }
 
 // declareLost implements Options.Gone, and returns the groups to merge afterwards. It checks all

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -211,9 +212,7 @@ func (s *State) IsReplacedBy(rival layout.Name) bool {
 // Rivals returns the snapshots that may have changes that this registry lacks: the newest one that
 // another copy has written to each open branch, and to each branch in LeftBehind.
 func (s *State) Rivals(h *layout.History) (rivals []layout.Name) {
-	branches := slices.Concat(h.Open(), s.LeftBehind, []string{s.Branch})
-	slices.Sort(branches)
-	for _, branch := range slices.Compact(branches) {
+	for _, branch := range distinct.Sorted(h.Open(), s.LeftBehind, []string{s.Branch}) {
 		theirs := slices.DeleteFunc(h.Of(branch), func(e layout.Entry) bool {
 			return s.Inherits(e.Name) || branch == s.Branch && !s.isForeign(e)
 		})

@@ -1,6 +1,10 @@
 package state
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
+)
 
 // maxWithheld keeps the State small enough for its record.
 const maxWithheld = 1000
@@ -21,9 +25,7 @@ func (w Withheld) Has(id string) bool {
 
 // With returns the union of the set and the given IDs, and whether it differs from the set.
 func (w Withheld) With(ids []string) (_ Withheld, grown bool) {
-	union := slices.Concat(w.IDs, ids)
-	slices.Sort(union)
-	union = slices.Compact(union)
+	union := distinct.Sorted(w.IDs, ids)
 	if w.All || len(union) > maxWithheld {
 		return Withheld{All: true}, !w.All
 	}

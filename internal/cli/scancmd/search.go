@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
@@ -96,7 +96,7 @@ func searchAllPages(ctx context.Context, client *apiclient.Client, query string)
 		notices = append(notices, page.Notices...)
 		if n >= page.Pages || page.Coverage.PendingRepositories > 0 {
 			page.Hits = hits
-			page.Notices = slices.Compact(slices.Sorted(slices.Values(notices)))
+			page.Notices = distinct.Sorted(notices)
 			return page, nil
 		}
 	}

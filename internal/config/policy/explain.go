@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 )
 
 // Decision describes whether an action is allowed, and by which rules or teams.
@@ -66,13 +68,13 @@ func (a *Access) PermissionsIn(repository string, team *Team, find func(name str
 		}
 		if r.covers(repository, "") {
 			listed := map[Action][]string{Pull: slices.Concat(r.Pull, r.Push, r.Scan, r.Report), Push: r.Push, Delete: r.Delete}
-			for _, client := range distinct(r.Clients()) {
+			for _, client := range distinct.Sorted(r.Clients()) {
 				add(client, func(action Action) bool { return slices.Contains(listed[action], client) })
 			}
 			continue
 		}
 		// The repository may be in a home, whose owner is then a component of its name.
-		for _, name := range distinct(strings.Split(repository, "/")) {
+		for _, name := range distinct.Sorted(strings.Split(repository, "/")) {
 			if r.UserFrom != "" {
 				name = r.UserFrom + ":" + name
 			}
@@ -83,8 +85,6 @@ func (a *Access) PermissionsIn(repository string, team *Team, find func(name str
 	}
 	return withoutEmpty(list)
 }
-
-func distinct(list []string) []string { return slices.Compact(slices.Sorted(slices.Values(list))) }
 
 // PermissionsOf returns everything that a user may do. r.Access must not be nil.
 func (r *Rules) PermissionsOf(u User) (list []Permission) {

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/bmatcuk/doublestar/v4"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 )
 
 // IsNamespace reports whether a text is a valid repository name, and thus a namespace.
@@ -42,7 +44,7 @@ func (p Patterns) Within(namespace string) Patterns {
 	if all := namespace + "/**"; slices.Contains(within, all) {
 		return Patterns{all}
 	}
-	return distinct(within)
+	return distinct.Sorted(within)
 }
 
 // remainders returns what is left of a pattern after each way in which its first components can

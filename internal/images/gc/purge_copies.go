@@ -8,6 +8,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -75,7 +76,7 @@ func (p *imagePurge) findManifestCopies(ctx context.Context, own map[digest.Dige
 	for _, blob := range p.result.Shared { // The catalog omits a repository with only deleted images.
 		repositories = slices.Concat(repositories, blob.Repositories)
 	}
-	repositories = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(repositories))), func(name string) bool { return name == p.repository })
+	repositories = slices.DeleteFunc(distinct.Sorted(repositories), func(name string) bool { return name == p.repository })
 	for _, d := range slices.Sorted(maps.Keys(own)) {
 		keys := make([]string, len(repositories))
 		for i, repository := range repositories {

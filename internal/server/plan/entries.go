@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
@@ -34,7 +35,7 @@ func missingPatterns(before, after policy.Patterns) []string {
 
 // expand replaces the local groups in a list of clients with their members, and sorts the result.
 func (s *side) expand(list []string) (clients []string) {
-	for _, entry := range slices.Compact(slices.Sorted(slices.Values(list))) {
+	for _, entry := range distinct.Sorted(list) {
 		if group, ok := policy.LocalGroup(entry); ok && s.rules.Access != nil {
 			clients = append(clients, s.rules.Access.Groups[group]...)
 			clients = append(clients, s.accountsIn(group)...)

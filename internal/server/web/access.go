@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
@@ -87,7 +88,7 @@ func (a *Access) DefaultDays() int {
 
 // DayChoices returns the lifetimes that the form offers.
 func (a *Access) DayChoices() []int {
-	return slices.Compact(slices.Sorted(slices.Values([]int{30, 90, 365, a.DefaultDays()})))
+	return distinct.Sorted([]int{30, 90, 365, a.DefaultDays()})
 }
 
 // OffersRotation reports whether the page has a button with which the viewer rotates a token.

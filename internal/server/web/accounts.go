@@ -13,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
@@ -102,7 +103,7 @@ func (h *Handler) checkAccountChange(r *route.Request, action, name string, grou
 	if err := htpasswd.CheckName(record.For); err != nil {
 		return record, route.InField("name", route.BadRequest("This name cannot be used: %s.", err))
 	}
-	record.Groups = slices.Compact(slices.Sorted(slices.Values(groups)))
+	record.Groups = distinct.Sorted(groups)
 	for _, group := range record.Groups {
 		if !rules.IsAssignable(group) {
 			return record, route.InField("groups", route.BadRequest("The group %.64q cannot be assigned, because auth.accounts.groups allows only %q.", group, rules.Accounts.Groups))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
@@ -176,15 +177,11 @@ func (d *Deletion) preview(r *route.Request, dryRun imageadmin.Operator, list []
 		final := last[entry.Digest]
 		entry.Stays = final.NeededBy
 		if final.Removed && !entry.TagOnly {
-			entry.Running = union(entry.Running, final.Running)
+			entry.Running = distinct.Sorted(entry.Running, final.Running)
 		}
 		entry.Running = r.Viewer.Mask(entry.Running)
 	}
 	return nil
-}
-
-func union(a, b []string) []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
 // deleteImages performs a confirmed deletion.
@@ -216,7 +213,7 @@ func (h *Handler) deleteImages(r *route.Request) (*route.Page, error) {
 		if done.RunningErr != nil {
 			h.opt.Logger.Warn("cannot check whether a deleted image runs", "repository", repository, "error", done.RunningErr)
 		}
-		v.Running = union(v.Running, done.Running)
+		v.Running = distinct.Sorted(v.Running, done.Running)
 		if one.Tag != "" {
 			v.Tags = append(v.Tags, one.Tag)
 			pinned = append(pinned, one.Tag+"@"+display.Short(done.Digest))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -86,7 +87,7 @@ func joinPushes(events []TeamEvent) (joined []TeamEvent) {
 			positions = append(positions, n)
 			continue
 		}
-		joined[i].Tags = slices.Compact(slices.Sorted(slices.Values(slices.Concat(joined[i].Tags, e.Tags))))
+		joined[i].Tags = distinct.Sorted(joined[i].Tags, e.Tags)
 	}
 	return joined
 }

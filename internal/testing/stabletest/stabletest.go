@@ -8,12 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/goldentest"
 )
 
@@ -21,7 +21,7 @@ import (
 // testdata/stable/NAME.txt.
 func Check(t *testing.T, name string, lines []string) {
 	t.Helper()
-	lines = slices.Compact(slices.Sorted(slices.Values(lines)))
+	lines = distinct.Sorted(lines)
 	file := filepath.Join(moduleRoot(t), "testdata", "stable", name+".txt")
 	goldentest.Check(t, file, strings.Join(lines, "\n")+"\n")
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/idspace"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
@@ -88,9 +89,9 @@ func (s *KV) CompareNextRange(ctx context.Context, pass *Comparison, enforce boo
 		return err
 	}
 	pass.Records += v.records
-	pass.NotCompared = union(pass.NotCompared, absent)
-	pass.Differing = union(pass.Differing, slices.Collect(maps.Keys(v.differing)))
-	pass.Diverged = union(pass.Diverged, slices.Collect(maps.Keys(v.outvoted)))
+	pass.NotCompared = distinct.Sorted(pass.NotCompared, absent)
+	pass.Differing = distinct.Sorted(pass.Differing, slices.Collect(maps.Keys(v.differing)))
+	pass.Diverged = distinct.Sorted(pass.Diverged, slices.Collect(maps.Keys(v.outvoted)))
 	for member, id := range v.differing {
 		s.log.Error("the records of this machine differ from those of another machine of the cluster; see cluster status", "member", fmt.Sprintf("%x", member), "record", id.Short())
 	}
@@ -197,9 +198,4 @@ func (s *KV) compareOnce(ctx context.Context, first wire.ID) (_ verdict, absent 
 		return judge(s.id(), digests, nil), absent, nil
 	}
 	return judge(s.id(), digests, status.Voters), absent, nil
-}
-
-// union returns the sorted members of two lists, without duplicates.
-func union(a, b []uint64) []uint64 {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }

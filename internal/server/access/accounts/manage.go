@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 )
 
@@ -47,7 +48,7 @@ func (s *Store) Invite(ctx context.Context, name, author string, groups []string
 
 // newMemberships returns entries for those of the groups that the account lacks.
 func (a *Account) newMemberships(groups []string) (entries []entry) {
-	for _, group := range slices.Compact(slices.Sorted(slices.Values(groups))) {
+	for _, group := range distinct.Sorted(groups) {
 		if !slices.Contains(a.Groups(), group) {
 			entries = append(entries, entry{Kind: membershipEntry, ID: idOf(rand.Text()), Account: a.invitation.ID, Created: time.Now().UTC(), Group: group})
 		}
