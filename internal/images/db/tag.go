@@ -90,6 +90,18 @@ func (c *TagChange) IsCleanup() bool { return IsRuleActor(c.By) || c.By == ByRev
 // undelete does not count as setting it.
 func (t *Tag) SetBefore(d digest.Digest) time.Time { return lastSet(t.History, d).Set }
 
+// LeftAt returns when the tag last left the manifest d, or zero if its history does not say.
+func (t *Tag) LeftAt(d digest.Digest) time.Time {
+	next := t.TagChange
+	for _, state := range t.History {
+		if state.Digest == d {
+			return next.Set
+		}
+		next = state
+	}
+	return time.Time{}
+}
+
 // Pusher returns the user who pointed the tag at its current manifest, or "" if that user is
 // unknown. If the tag was deleted and then undeleted, the result is still the user who originally
 // set it.

@@ -259,7 +259,7 @@ func (p *untaggedPass) lostLastTag(d digest.Digest, rec *format.Record, h images
 	for _, t := range h.OtherTags {
 		lastTagChange = latest(lastTagChange, t.Set)
 		// A restore can load a sighting that is newer than the restored tags.
-		validFrom = latest(validFrom, leftAt(t, d))
+		validFrom = latest(validFrom, t.LeftAt(d))
 	}
 
 	name := db.PackDigest(d)
@@ -276,18 +276,6 @@ func (p *untaggedPass) lostLastTag(d digest.Digest, rec *format.Record, h images
 		return sighted
 	}
 	return lastTagChange
-}
-
-// leftAt returns when a tag last left the manifest d, or zero if its history does not tell.
-func leftAt(t *db.Tag, d digest.Digest) time.Time {
-	next := t.TagChange
-	for _, state := range t.History {
-		if state.Digest == d {
-			return next.Set
-		}
-		next = state
-	}
-	return time.Time{}
 }
 
 func (p *untaggedPass) deleteUnlessRunning(ctx context.Context, e Expired, rec *format.Record) error {

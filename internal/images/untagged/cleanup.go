@@ -162,25 +162,13 @@ func (c *cleanup) delete(ctx context.Context, d digest.Digest) (deleted bool, er
 }
 
 func (c *cleanup) isNeeded(ctx context.Context, d digest.Digest, h images.Holds) (bool, error) {
-	hadTag := slices.ContainsFunc(h.OtherTags, func(t *db.Tag) bool { return leftAt(t, d).After(c.previewed) })
+	hadTag := slices.ContainsFunc(h.OtherTags, func(t *db.Tag) bool { return t.LeftAt(d).After(c.previewed) })
 	if !h.IsUnheld(c.DigestTagged) || hadTag {
 		return true, nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.guard.Protects(ctx, c.store, c.repository, d)
-}
-
-// leftAt returns when a tag stopped pointing to a manifest, or zero if its history does not say.
-func leftAt(t *db.Tag, d digest.Digest) time.Time {
-	next := t.TagChange
-	for _, state := range t.History {
-		if state.Digest == d {
-			return next.Set
-		}
-		next = state
-	}
-	return time.Time{}
 }
 
 // Restore undoes a cleanup, and can be repeated after an interruption. It fails with
