@@ -219,17 +219,13 @@ func (n *Node) Dial(ctx context.Context, network, address string) (net.Conn, err
 func (n *Node) Close() error {
 	gone, cancel := context.WithCancel(context.Background())
 	cancel()
-	return n.shutdown(gone)
+	return n.Shutdown(gone)
 }
 
 // Shutdown stops the node gracefully. It stops accepting connections and reading requests, answers
 // the requests that it has read, and closes its backends. If ctx ends first, it continues like
 // Close and returns the context's error.
 func (n *Node) Shutdown(ctx context.Context) error {
-	return n.shutdown(ctx)
-}
-
-func (n *Node) shutdown(ctx context.Context) error {
 	immediate := ctx.Err() != nil
 	n.mu.Lock()
 	if n.closing {

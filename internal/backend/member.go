@@ -15,16 +15,12 @@ import (
 // rebuilds its index. A cluster member would then diverge from its peers without noticing. The
 // functions in this file therefore run their checks before they open the directory for writing.
 
-// CheckStandalone returns an error if a data directory belongs to a cluster. Such a directory must
-// change only through the Raft log.
-func CheckStandalone(dir string) error { return cluster.CheckStandalone(dir) }
-
 // IsMember reports whether the storage is the data directory of a cluster member.
 func IsMember(p config.Parameters) bool { return p.Embedded != "" && cluster.Belongs(p.Embedded) }
 
 // openForWriting opens the embedded node for a registry or for a tool that changes data.
 func openForWriting(ctx context.Context, p config.Parameters, allowReadOnly bool, logger *slog.Logger) (*node.Node, error) {
-	standalone := CheckStandalone(p.Embedded)
+	standalone := cluster.CheckStandalone(p.Embedded)
 	if len(p.Cluster) == 0 {
 		if standalone != nil {
 			return nil, standalone
@@ -88,7 +84,7 @@ func salvage(ctx context.Context, p config.Parameters, logger *slog.Logger) (err
 // of a stopped cluster member, without changing any file in it; see Storage.Stale. The member
 // cannot start until the storage is closed.
 func OpenForReading(ctx context.Context, p config.Parameters, logger *slog.Logger) (*Storage, error) {
-	if p.Embedded == "" || CheckStandalone(p.Embedded) == nil {
+	if p.Embedded == "" || cluster.CheckStandalone(p.Embedded) == nil {
 		return OpenForTool(ctx, p, logger)
 	}
 	if _, running, err := node.Running(p.Embedded); err != nil || running {

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
@@ -93,7 +94,7 @@ any one.`,
 			if err != nil {
 				return err
 			}
-			if err := backend.CheckStandalone(data); err != nil {
+			if err := cluster.CheckStandalone(data); err != nil {
 				return fmt.Errorf("%w; to read its images, use \"export --data\"", err)
 			}
 			// Ignore SIGHUP, which would otherwise end the process. A node has no settings to

@@ -590,7 +590,7 @@ func (a *Authorizer) challenge(r *http.Request, access []api.Access, reason stri
 	if a.opt.Rules == nil {
 		return fmt.Sprintf("Basic realm=%q", a.opt.Realm)
 	}
-	host := a.host(r)
+	host := a.PublicURL(r)
 	realm := host.JoinPath(TokenPath)
 	c := fmt.Sprintf(`Bearer realm=%q,service=%q`, realm.String(), host.Host)
 	if len(access) > 0 {
@@ -602,13 +602,11 @@ func (a *Authorizer) challenge(r *http.Request, access []api.Access, reason stri
 	return c
 }
 
-// PublicURL returns the address at which the client of a request reaches the registry.
-func (a *Authorizer) PublicURL(r *http.Request) *url.URL { return a.host(r) }
-
-// host returns the registry's base URL for the WWW-Authenticate challenge. Clients send their
-// passwords to this URL. If no public address is configured, the URL is derived from the request.
-// Its scheme is then https, unless the client has connected over plain HTTP without a proxy.
-func (a *Authorizer) host(r *http.Request) *url.URL {
+// PublicURL returns the address at which the client of a request reaches the registry. Challenges
+// name it, so clients send their passwords there. If no public address is configured, the URL is
+// derived from the request. Its scheme is then https, unless the client has connected over plain
+// HTTP without a proxy.
+func (a *Authorizer) PublicURL(r *http.Request) *url.URL {
 	if h := a.opt.Host; h != nil {
 		if strings.Trim(h.Path, "/") != "" {
 			return h

@@ -105,7 +105,7 @@ func (a *Authorizer) refuseLogin(w http.ResponseWriter, r *http.Request, err err
 	if wait := refusal.Header.Get("Retry-After"); wait != "" {
 		w.Header().Set("Retry-After", wait)
 	} else {
-		w.Header().Set("WWW-Authenticate", "Basic realm="+strconv.Quote(a.host(r).Host))
+		w.Header().Set("WWW-Authenticate", "Basic realm="+strconv.Quote(a.PublicURL(r).Host))
 	}
 	refuseToken(w, refusal.Status, "invalid_grant", refusal.Message)
 }
