@@ -303,7 +303,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		store    = "../../images/blocks.go"
 		watch    = "../../images/denylist_watch.go"
 		table    = "../../images/kinds/table.go"
-		exports  = "../export/capture.go"
+		exports  = "../export/capture_state.go"
 		imports  = "../../replication/importer/blocks.go"
 		lost     = "a block is lost"
 		imported = "adds other blocks"
@@ -311,7 +311,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 	bugs := []struct{ name, file, old, new, symptom string }{
 		{"going back in time loses blocks", table, "Codec: blockCodec, FromNewest: true", "OLD && !BUG", lost + "|kept away"},
 		{"a failover lacks the blocks", table, "InLogins: true, Decision: blockOf", "InLogins: !BUG, Decision: blockOf", imported},
-		{"an export lacks the time", exports, "if err == nil && isExported {", "if BUG { b.Since = time.Time{} }; OLD", imported},
+		{"an export lacks the time", exports, "if err == nil && isExported {", "if BUG { b.Since = denylist.Entry{}.Since }; OLD", imported},
 		{"a partial export has all blocks", exports, "return c.blockable[d]", "OLD || BUG", imported},
 		{"a partial import adds all blocks", imports, "isSelected := !isPartial", "OLD || BUG", imported},
 		{"an import revives a block", store, "ts := s.records.Now()\n\tif !b.Since.IsZero()", "OLD && !BUG", imported},

@@ -1,0 +1,149 @@
+package export
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+// end completes and closes the export's state file. It appends the blocked images and a final line
+// with the export's totals. An export of all repositories also gets the tokens and the running
+// images.
+func (c *capture) end(ctx context.Context) error {
+	var err error
+	var gaps store.Gaps
+	ctx = gaps.Tolerate(ctx)
+	if c.opt.Tokens != nil && len(c.opt.Repositories) == 0 {
+		err = errors.Join(c.tokens(ctx), c.teamEntries(ctx), c.lastUses(ctx))
+	}
+	if err == nil && len(c.opt.Repositories) == 0 {
+		err = c.runningImages(ctx)
+	}
+	if err == nil {
+		err = c.blocks(ctx)
+	}
+	for _, list := range gaps.Lists() {
+		c.problem(images.DamagedList(list))
+	}
+	c.Exporter.mu.Lock()
+	counts := c.report.ExportCounts
+	c.Exporter.mu.Unlock()
+	if err == nil {
+		err = c.state.Write(statefile.Line{End: &counts})
+	}
+	return errors.Join(err, c.state.Close())
+}
+
+// tokens writes the tokens to the state file. It reads all of them first, so that a retry writes no
+// token twice.
+func (c *capture) tokens(ctx context.Context) error {
+	var all [][]byte
+	err := c.retry(ctx, func() error {
+		all = nil
+		return c.opt.Tokens(ctx, func(stored []byte) error { all = append(all, slices.Clone(stored)); return nil })
+	})
+	for _, stored := range all {
+		if err == nil {
+			err = c.state.Write(statefile.Line{Token: stored})
+		}
+	}
+	return err
+}
+
+// teamEntries writes the immutability rules and the webhooks of teams to the state file.
+func (c *capture) teamEntries(ctx context.Context) error {
+	var all []teamlist.Saved
+	err := c.retry(ctx, func() (err error) {
+		all, err = teamlist.Save(ctx, c.store.Records())
+		return err
+	})
+	for _, saved := range all {
+		if err == nil {
+			err = c.state.Write(statefile.Line{OfTeam: &saved})
+		}
+	}
+	return err
+}
+
+// lastUses writes the days of last use of tokens and accounts to the state file. They decide
+// nothing, so their damage is not a problem of the export.
+func (c *capture) lastUses(ctx context.Context) error {
+	ctx = store.IgnoreGaps(ctx)
+	for _, name := range []string{db.TokenUsesList, db.AccountUsesList} {
+		var list *store.List
+		err := c.retry(ctx, func() (err error) {
+			list, err = c.store.Records().SalvageList(ctx, name)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		for e := range list.All() {
+			use := &statefile.Entry{List: name, Name: []byte(e.Name), Timestamp: e.Timestamp, Size: e.Size}
+			if err := c.state.Write(statefile.Line{Entry: use}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// runningImages writes the list of running images to the state file.
+func (c *capture) runningImages(ctx context.Context) error {
+	var list *running.List
+	err := c.retry(ctx, func() (err error) {
+		list, err = running.Read(ctx, c.store)
+		return err
+	})
+	for saved := range list.Save() {
+		if err == nil {
+			err = c.state.Write(statefile.Line{Running: &saved})
+		}
+	}
+	return err
+}
+
+func (c *capture) noteBlockable(m *images.Manifest) {
+	if len(c.opt.Repositories) == 0 {
+		return
+	}
+	digests := []digest.Digest{m.Digest, digest.FromBytes(m.Content)}
+	if config := m.Document().Config; config != nil {
+		digests = append(digests, config.Digest)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, d := range digests {
+		c.blockable[d] = true
+	}
+}
+
+// blocks writes the blocks to the state file. An export of named repositories gets only their own.
+func (c *capture) blocks(ctx context.Context) error {
+	var list []denylist.Entry
+	err := c.retry(ctx, func() (err error) {
+		list, err = c.store.Blocks(ctx)
+		return err
+	})
+	for _, b := range list {
+		isExported := transfer.Within(b.Repository(), c.opt.Repositories)
+		if b.IsRegistryWide() && len(c.opt.Repositories) > 0 {
+			isExported = slices.ContainsFunc(b.Digests(), func(d digest.Digest) bool { return c.blockable[d] })
+		}
+		if err == nil && isExported {
+			err = c.state.Write(statefile.Line{Blocked: (*statefile.Block)(&b)})
+		}
+	}
+	return err
+}
