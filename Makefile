@@ -13,6 +13,11 @@ export CGO_ENABLED ?= 0
 # These targets include the long tests; see internal/testing/longtest.
 generate test-all-short test-clock-ahead soak-race soak-models cover: export ELLIPTICS_TEST_LONG = 1
 
+# TEST includes the test files that are too slow to build for the quick tests; see docs/testing.md.
+TEST = $(GO) test -tags full
+# ALL includes the example that go.mod hides from the pattern.
+ALL = ./... ./examples/distribution
+
 DAILY = build check test test-long test-race generate lint clean
 describe = awk -F ':.* \#\# ' '/^[a-z0-9-]+:.* \#\# / && $(1)index(" $(DAILY) ", " " $$1 " ") { printf "  make %-21s%s\n", $$1, $$2 }' Makefile
 help: ## list the targets
@@ -27,20 +32,20 @@ build: ## build ./elliptics-registry
 # Each generated file has a test that compares it; see internal/testing/goldentest.
 GENERATORS = $(shell git grep --untracked -lE 'goldentest\.|stabletest\.Check' -- '$(IN)*_test.go')
 generate: ## update the generated pages and golden files, or only those of IN=cmd
-	@UPDATE_GOLDEN=1 $(GO) test -vet=off -count 1 $(sort $(dir $(GENERATORS:%=./%))) \
+	@UPDATE_GOLDEN=1 $(TEST) -vet=off -count 1 $(sort $(dir $(GENERATORS:%=./%))) \
 		-run "^($$(sed -nE 's/^func (Test[[:alnum:]_]+).*/\1/p' $(GENERATORS) </dev/null | paste -sd '|' -))$$"
 
 check: ## test and lint the packages and pages that have changed on this branch, or since BASE=REVISION
 	GO="$(GO)" tools/check.sh $(BASE)
 
 test: ## run the quick tests of all packages, which need only Go
-	$(GO) test ./... -vet=off
+	GOGC=400 $(GO) test ./... -vet=off
 
 test-long: ## run the long tests and the additional seeds, which "make test" omits
 	GO="$(GO)" tools/test-long.sh
 
 test-all-short: ## run the quick and the long tests with -short, which omits sequential tests and most seeds
-	$(GO) test -short ./... -vet=off
+	$(TEST) -short $(ALL) -vet=off
 
 test-elliptics: ## test the client and the driver on three local groups, or on ELLIPTICS_TEST_REMOTES
 	GO="$(GO)" tools/test-elliptics.sh
@@ -48,13 +53,13 @@ test-elliptics: ## test the client and the driver on three local groups, or on E
 test-kubernetes: ## follow docs/guide/10-kubernetes.md under load, on a temporary node or on CLUSTER; see the script
 	GO="$(GO)" tools/test-kubernetes.sh
 
-# The race detector needs cgo. The build tag keeps Pebble from compiling
+# The race detector needs cgo. The tag pebblegozstd keeps Pebble from compiling
 # Zstandard in C, and GORACE shortens the one-second sleep at the exit of each
 # test binary. The arithmetic of TLS and bcrypt is not instrumented, because it
 # shares no memory and would take a fifth of the time. It must not use the
 # specialized allocators, which hide from the detector that memory is reused.
 ARITHMETIC = $(addprefix crypto/internal/fips140/,bigmod edwards25519/... mlkem nistec/...) golang.org/x/crypto/blowfish
-RACE = GOEXPERIMENT=nosizespecializedmalloc GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race $(ARITHMETIC:%=-gcflags=%=-race=false) -tags pebblegozstd -vet=off -timeout 30m $(TESTFLAGS)
+RACE = GOEXPERIMENT=nosizespecializedmalloc GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race $(ARITHMETIC:%=-gcflags=%=-race=false) -tags full,pebblegozstd -vet=off -timeout 30m $(TESTFLAGS)
 
 # The code in these directories is concurrent even in a sequential test.
 CONCURRENT = internal/backend/cluster/consensus internal/backend/cluster/peers internal/backend/local \
@@ -73,10 +78,10 @@ test-clock-ahead: ## run the quick and the long tests with the clock set ahead: 
 	export GOFLAGS="$$GOFLAGS -overlay=$$($(GO) -C tools/clock run . "$$dir")" && \
 	for days in $(DAYS); do \
 		echo "$$days days ahead" && \
-		CLOCK_OFFSET=$$((days * 24))h $(GO) test -count 1 -timeout 1h $(TESTFLAGS) ./... || exit 1; \
+		CLOCK_OFFSET=$$((days * 24))h $(TEST) -count 1 -timeout 1h $(TESTFLAGS) $(ALL) || exit 1; \
 	done && \
 	echo "12 years ahead" && \
-	CLOCK_OFFSET=105192h $(GO) test -short -count 1 $(TESTFLAGS) ./internal/server/access/... ./internal/images/gc ./internal/store
+	CLOCK_OFFSET=105192h $(TEST) -short -count 1 $(TESTFLAGS) ./internal/server/access/... ./internal/images/gc ./internal/store
 
 # Clients that the tests build get the same clock offset; those installed on
 # the system do not.
@@ -91,8 +96,8 @@ check lint: export GOLANGCI_LINT_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
 lint: ## run the linters: gofmt, golangci-lint with vet, go.mod
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); [ -z "$$unformatted" ] || { echo "not formatted: $$unformatted" >&2; exit 1; }
 	@lint=$$(GO="$(GO)" tools/install.sh golangci-lint)/golangci-lint && set -x && \
-		"$$lint" run --allow-parallel-runners --build-tags e2e ./... && \
-		"$$lint" run --allow-parallel-runners --build-tags e2e --config .golangci-new.yml ./... && \
+		"$$lint" run --allow-parallel-runners --build-tags e2e,full $(ALL) && \
+		"$$lint" run --allow-parallel-runners --build-tags e2e,full --config .golangci-new.yml $(ALL) && \
 		for mod in benchmarks/http tools/notation tools/provider tools/browser tools/faultfs tools/clock; do (cd $$mod && "$$lint" run --allow-parallel-runners ./...) || exit 1; done
 	for mod in $$(git ls-files go.mod "*/go.mod"); do $(GO) -C "$$(dirname "$$mod")" mod tidy -diff || exit 1; done
 
@@ -114,7 +119,7 @@ test-chaos: ## inject faults into each kind of cluster while clients work: FOR=1
 # These variables set the size of the soak tests. So do the E2E variables of soak-faults, which
 # e2e/doc.go describes.
 SOAK ?= 10m
-SOAK_PACKAGES ?= ./...
+SOAK_PACKAGES ?= $(ALL)
 SOAK_PERCENT ?= 100
 seeds = $$(($(1) * $(SOAK_PERCENT) / 100))
 
@@ -127,33 +132,33 @@ soak-race: ## run all tests of SOAK_PACKAGES with the race detector, and the Ell
 	$(RACE) -timeout 0 ./elliptics -run TestSoak -soak $(SOAK)
 
 soak-models: ## run the models and the simulations with their planted bugs, and with SOAK_PERCENT of many seeds
-	$(GO) test -timeout 4h ./driver -run Suite -big
-	$(GO) test -timeout 4h ./driver -run 'TestDistributionModel|TestAnswersEqual|PlantedBugs' -seeds=$(call seeds,1000) -planted
-	$(GO) test -timeout 4h ./internal/images -run 'TestModel$$' -seeds=$(call seeds,20000)
-	$(GO) test -timeout 4h ./internal/images -run TestModelUndeletes -seeds=$(call seeds,5000)
-	$(GO) test -timeout 4h ./cmd/elliptics-registry -run TestModelOfPurges -seeds=$(call seeds,500)
-	$(GO) test -timeout 4h ./internal/distribution/driverfs -run 'TestModel$$' -seeds=$(call seeds,20000)
-	$(GO) test -timeout 4h ./internal/images/model -run RandomScenarios -seeds=$(call seeds,5000)
-	$(GO) test -timeout 4h ./internal/backend/cluster -run TestSimulation -seeds=$(call seeds,1000) -planted
-	$(GO) test -timeout 4h ./internal/backend/groups -run TestSimulation -seeds=$(call seeds,1000) -planted
-	$(GO) test -timeout 4h ./internal/store/catchup -run TestSimulation -seeds=$(call seeds,1000) -planted
-	$(GO) test -timeout 4h ./internal/bucket -run TestSimulation -seeds=$(call seeds,1000) -planted
-	$(GO) test -timeout 4h ./internal/admin/blockadmin -run PlantedBugs -planted
-	$(GO) test -timeout 4h ./internal/admin/scanner -run TestModel -seeds=$(call seeds,500) -planted
-	$(GO) test -timeout 4h ./internal/server -run TestModelOfBlocks -seeds=$(call seeds,500) -planted
-	$(GO) test -timeout 4h ./internal/server/teamretention -run PlantedBugs -planted
-	$(GO) test -timeout 4h ./internal/server/access/tokens -run TestModelOfSignIns -seeds=$(call seeds,1000)
-	$(GO) test -timeout 4h ./internal/server/webhook -run TestModel -seeds=$(call seeds,500) -planted
-	$(GO) test -timeout 4h ./internal/replication/mirror -run Model -seeds=$(call seeds,2000) -planted
-	$(GO) test -timeout 4h ./internal/server -run TestCopyModel -planted
-	$(GO) test -timeout 4h ./internal/supplychain/search -run TestModelOfBases -seeds=$(call seeds,1000)
-	$(GO) test -timeout 4h ./internal/supplychain/search -run PlantedBugs -planted
-	$(GO) test -timeout 4h ./e2e/calendar -run PlantedBugs -planted
-	$(GO) test -timeout 4h ./e2e/damage -sweep.trials=0 -planted
-	$(GO) test -timeout 4h ./internal/replication/follow -run TestSimulation -seeds=$(call seeds,2000)
-	$(GO) test -timeout 4h ./cmd/elliptics-registry -run TestFeaturesTogether -seeds=$(call seeds,100) -planted
-	$(GO) test -timeout 4h ./internal/server -run 'TestStatusAgreesWithClients|TestStatusAfterEachAccident' -seeds=$(call seeds,1000) -accidents.each
-	$(GO) test -timeout 1h ./internal/replication/follow -run TestPollsProgressUnderRateLimits -count $(call seeds,200) -cpu 1,4
+	$(TEST) -timeout 4h ./driver -run Suite -big
+	$(TEST) -timeout 4h ./driver -run 'TestDistributionModel|TestAnswersEqual|PlantedBugs' -seeds=$(call seeds,1000) -planted
+	$(TEST) -timeout 4h ./internal/images -run 'TestModel$$' -seeds=$(call seeds,20000)
+	$(TEST) -timeout 4h ./internal/images -run TestModelUndeletes -seeds=$(call seeds,5000)
+	$(TEST) -timeout 4h ./cmd/elliptics-registry -run TestModelOfPurges -seeds=$(call seeds,500)
+	$(TEST) -timeout 4h ./internal/distribution/driverfs -run 'TestModel$$' -seeds=$(call seeds,20000)
+	$(TEST) -timeout 4h ./internal/images/model -run RandomScenarios -seeds=$(call seeds,5000)
+	$(TEST) -timeout 4h ./internal/backend/cluster -run TestSimulation -seeds=$(call seeds,1000) -planted
+	$(TEST) -timeout 4h ./internal/backend/groups -run TestSimulation -seeds=$(call seeds,1000) -planted
+	$(TEST) -timeout 4h ./internal/store/catchup -run TestSimulation -seeds=$(call seeds,1000) -planted
+	$(TEST) -timeout 4h ./internal/bucket -run TestSimulation -seeds=$(call seeds,1000) -planted
+	$(TEST) -timeout 4h ./internal/admin/blockadmin -run PlantedBugs -planted
+	$(TEST) -timeout 4h ./internal/admin/scanner -run TestModel -seeds=$(call seeds,500) -planted
+	$(TEST) -timeout 4h ./internal/server -run TestModelOfBlocks -seeds=$(call seeds,500) -planted
+	$(TEST) -timeout 4h ./internal/server/teamretention -run PlantedBugs -planted
+	$(TEST) -timeout 4h ./internal/server/access/tokens -run TestModelOfSignIns -seeds=$(call seeds,1000)
+	$(TEST) -timeout 4h ./internal/server/webhook -run TestModel -seeds=$(call seeds,500) -planted
+	$(TEST) -timeout 4h ./internal/replication/mirror -run Model -seeds=$(call seeds,2000) -planted
+	$(TEST) -timeout 4h ./internal/server -run TestCopyModel -planted
+	$(TEST) -timeout 4h ./internal/supplychain/search -run TestModelOfBases -seeds=$(call seeds,1000)
+	$(TEST) -timeout 4h ./internal/supplychain/search -run PlantedBugs -planted
+	$(TEST) -timeout 4h ./e2e/calendar -run PlantedBugs -planted
+	$(TEST) -timeout 4h ./e2e/damage -sweep.trials=0 -planted
+	$(TEST) -timeout 4h ./internal/replication/follow -run TestSimulation -seeds=$(call seeds,2000)
+	$(TEST) -timeout 4h ./cmd/elliptics-registry -run TestFeaturesTogether -seeds=$(call seeds,100) -planted
+	$(TEST) -timeout 4h ./internal/server -run 'TestStatusAgreesWithClients|TestStatusAfterEachAccident' -seeds=$(call seeds,1000) -accidents.each
+	$(TEST) -timeout 1h ./internal/replication/follow -run TestPollsProgressUnderRateLimits -count $(call seeds,200) -cpu 1,4
 
 soak-faults: export E2E_LIFE ?= $(SOAK)
 soak-faults: export E2E_DAMAGE ?= 250
@@ -170,14 +175,14 @@ nightly: ## run the slow checks: fuzzing, shifted clocks, cross builds, govulnch
 	.ci/run nightly
 
 bench: ## run the benchmarks, see docs/reference/performance.md
-	$(GO) test -run '^$$' -bench . -short ./...
+	$(TEST) -run '^$$' -bench . -short ./...
 
 bench-compare: ## check for performance regressions against an older binary, in ten minutes: OLD=PROGRAM
 	@[ -n "$(OLD)" ] || { echo "add OLD=PROGRAM: an elliptics-registry that was built before the change" >&2; exit 1; }
 	$(GO) -C benchmarks/http run . regress -old "$(abspath $(OLD))" -size 128MiB -counts 0.1
 
 cover: ## write a coverage report to cover.html
-	$(GO) test -coverpkg=./... -coverprofile=cover.out ./...
+	$(TEST) -coverpkg=./... -coverprofile=cover.out $(ALL)
 	$(GO) tool cover -html=cover.out -o cover.html
 
 dist: ## build the release artifacts in dist/, for all platforms or for TARGETS=linux/amd64

@@ -2,6 +2,12 @@ module github.com/elliptics-registry/elliptics-registry
 
 go 1.27.0
 
+// The pattern ./... omits this example, because Distribution's server takes a minute to compile.
+// As a tool, it keeps its requirements in this file.
+ignore ./examples/distribution
+
+tool github.com/elliptics-registry/elliptics-registry/examples/distribution
+
 require (
 	charm.land/cvt v1.0.0
 	github.com/BurntSushi/toml v1.6.0

@@ -1,3 +1,5 @@
+//go:build full
+
 package driver_test
 
 import (
@@ -19,10 +21,12 @@ import (
 
 	"github.com/distribution/distribution/v3/configuration"
 	"github.com/distribution/distribution/v3/registry/handlers"
+	"github.com/distribution/distribution/v3/registry/storage/driver/factory"
 	"github.com/opencontainers/go-digest"
 	"github.com/sirupsen/logrus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/driver"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
@@ -260,4 +264,19 @@ func TestUploadsLeaveNoFiles(t *testing.T) {
 			require.Empty(t, listOf(t, d, uploadsOfHello))
 		})
 	}
+}
+
+// The factory recognizes a registry by the context that Distribution passes. If a release of
+// Distribution passes another one, its registries would need all groups.
+func TestFactorySelectsTheMode(t *testing.T) {
+	require.Equal(t, driver.Serve, newHost(t).mode)
+
+	c := ellipticstest.Start(t, 1, 2, 3)
+	parameters := map[string]any{"nodes": c.Remotes(), "groups": "1 2 3", "waittimeout": waitTimeout}
+	registry := open(t, c, parameters)
+	require.Equal(t, driver.Serve, registry.Mode())
+	collector, err := factory.Create(t.Context(), driver.Name, parameters)
+	require.NoError(t, err)
+	defer collector.(*driver.Driver).Close()
+	require.Equal(t, driver.Collect, collector.(*driver.Driver).Mode())
 }

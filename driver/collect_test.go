@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/driver"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // made returns a driver on groups 1 to 3 of a test cluster.
@@ -51,6 +52,7 @@ func at(d digest.Digest) string {
 // Distribution's garbage collection removes unreferenced blobs. It removes nothing while a group is
 // unreachable, because that group may have a manifest that the others have missed.
 func TestMarkAndSweep(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	ctx := context.Background()
 	c := ellipticstest.Start(t, 1, 2, 3)
@@ -100,6 +102,7 @@ func TestMarkAndSweep(t *testing.T) {
 // A push renews the timestamps of the existing files that it finds, so that a garbage collection
 // with a grace period can run concurrently. Other reads do not change the timestamps.
 func TestPushRenewsFiles(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
 	later := time.Now().Add(driver.RenewAfter + time.Hour)

@@ -124,6 +124,7 @@ func TestListIsDirectChildren(t *testing.T) {
 }
 
 func TestDeleteIsExact(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	d := open(t, ellipticstest.Start(t), nil)
 	ctx := context.Background()

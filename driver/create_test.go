@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/driver"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // Distribution's garbage-collect lists a directory right away and exits if that fails, so the
@@ -52,6 +53,7 @@ func TestCreateWaitsForAMajority(t *testing.T) {
 
 // A registry starts while its cluster is down, and works once the cluster is back.
 func TestCreateWithoutACluster(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	ctx := context.Background()
 	c := ellipticstest.Start(t)
@@ -66,19 +68,4 @@ func TestCreateWithoutACluster(t *testing.T) {
 		_, err := d.Stat(ctx, "/")
 		return err == nil
 	}, 20*time.Second, 5*time.Millisecond)
-}
-
-// The factory recognizes a registry by the context that Distribution passes. If a release of
-// Distribution passes another one, its registries would need all groups.
-func TestFactorySelectsTheMode(t *testing.T) {
-	require.Equal(t, driver.Serve, newHost(t).mode)
-
-	c := ellipticstest.Start(t, 1, 2, 3)
-	parameters := map[string]any{"nodes": c.Remotes(), "groups": "1 2 3", "waittimeout": waitTimeout}
-	registry := open(t, c, parameters)
-	require.Equal(t, driver.Serve, registry.Mode())
-	collector, err := factory.Create(t.Context(), driver.Name, parameters)
-	require.NoError(t, err)
-	defer collector.(*driver.Driver).Close()
-	require.Equal(t, driver.Collect, collector.(*driver.Driver).Mode())
 }

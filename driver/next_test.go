@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // These tests replay the calls of Distribution's main branch at commit e64bc6e11, which copies each
@@ -35,6 +36,7 @@ func copyUpload(t *testing.T, d storagedriver.StorageDriver, content []byte) sto
 }
 
 func TestVerifiedCopy(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	content := random(1, 200_000)
 	blob, copied := at(digest.FromBytes(content)), upload(1, copyName)

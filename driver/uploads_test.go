@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 const uploadsOfHello = "/docker/registry/v2/repositories/hello/_uploads"
@@ -66,6 +67,7 @@ func TestUploadLooksLikeADirectory(t *testing.T) {
 // has just removed. The driver must not recreate the directory, which would have no startedat file
 // and so would never be purged.
 func TestLateHashStatesAreDropped(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	ctx := context.Background()
 	for name, end := range map[string]func(t *testing.T, d *driver.Driver, w storagedriver.FileWriter){

@@ -211,6 +211,7 @@ func TestWalkMissing(t *testing.T) {
 // A walk reads each directory once, and sends no requests for single entries. If the walk has a
 // hint or ends early, it reads only the directories that it needs.
 func TestWalkRequests(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	d := open(t, c, nil)

@@ -94,6 +94,7 @@ func TestEmptyFile(t *testing.T) {
 // If the digest is wrong, the registry cancels an upload that it has already committed and closed.
 // Then it closes it again, and may cancel it again.
 func TestCancelAtAnyTime(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	content := random(1, 200_000)
 	for name, before := range map[string]func(w storagedriver.FileWriter) error{

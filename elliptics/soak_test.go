@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 var soakFor = flag.Duration("soak", time.Second, "duration of TestSoak")
@@ -47,6 +48,7 @@ var soakFaults = []node.Fault{
 //
 //	go test -race -run TestSoak -soak 10m -timeout 20m ./elliptics
 func TestSoak(t *testing.T) {
+	longtest.SkipConcurrent(t)
 	c := ellipticstest.Start(t, 1, 2, 3)
 	n := connect(t, c.Remotes(), func(c *elliptics.Config) {
 		c.WaitTimeout, c.CheckTimeout = 300*time.Millisecond, 300*time.Millisecond

@@ -58,20 +58,20 @@ fi
 # shellcheck disable=SC2207 # the paths have no spaces, and macOS has a Bash without mapfile
 packages=($(printf '%s\n' "${packages[@]}" | sort -u))
 
-"$go" test "${packages[@]}" -vet=off
+"$go" test -tags full "${packages[@]}" -vet=off
 
 if [ ${#pages[@]} -gt 0 ]; then
   tests=$(tools/page-tests.sh "${pages[@]}")
   for package in $(awk 'NF == 2 { print $1 }' <<<"$tests" | uniq); do
     names=$(awk -v package="$package" 'NF == 2 && $1 == package { print $2 }' <<<"$tests" | paste -sd '|' -)
-    ELLIPTICS_TEST_LONG=1 "$go" -C "$package" test -vet=off -run "^($names)\$" .
+    ELLIPTICS_TEST_LONG=1 "$go" -C "$package" test -tags full -vet=off -run "^($names)\$" .
   done
   awk 'NF == 3 { print $2 " in " $1 " reads a changed page, and is left to .ci/run or its nightly steps" }' <<<"$tests"
 fi
 
 lint=$(tools/install.sh golangci-lint)/golangci-lint
-"$lint" run --allow-parallel-runners --build-tags e2e "${packages[@]}"
-"$lint" run --allow-parallel-runners --build-tags e2e --config .golangci-new.yml --new-from-rev "$base" "${packages[@]}"
+"$lint" run --allow-parallel-runners --build-tags e2e,full "${packages[@]}"
+"$lint" run --allow-parallel-runners --build-tags e2e,full --config .golangci-new.yml --new-from-rev "$base" "${packages[@]}"
 
 # Each test program is listed with all the packages that it links.
 # shellcheck disable=SC2016 # the dollar signs are awk's

@@ -36,6 +36,6 @@ export -f fuzz
 list=$(git grep -l '^func Fuzz' -- '*_test.go' | sed 's|^|./|; s|/[^/]*$||' | sort -u)
 mapfile -t packages <<<"$list"
 # Only this module is instrumented. "go test -fuzz" would also recompile all dependencies.
-"$go" test -c -vet=off -gcflags="$("$go" list -m)/...=-d=libfuzzer" -o "$dir/" "${packages[@]}"
+"$go" test -c -tags full -vet=off -gcflags="$("$go" list -m)/...=-d=libfuzzer" -o "$dir/" "${packages[@]}"
 # shellcheck disable=SC2016 # the child shell expands $1
 printf '%s\n' "${packages[@]}" | xargs -n 1 -P "$(getconf _NPROCESSORS_ONLN)" bash -c 'fuzz "$1"' _

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 func runWithInput(t *testing.T, input string, args ...string) clitest.Result {
@@ -27,6 +28,7 @@ func runWithInput(t *testing.T, input string, args ...string) clitest.Result {
 
 // Each change takes effect in a running registry. No token survives its owner's password.
 func TestUsers(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	registry := clitest.GoLive(t)
 	audit := filepath.Join(t.TempDir(), "audit.log")
@@ -83,6 +85,7 @@ func TestPasswordsAsEditorsSaveThem(t *testing.T) {
 }
 
 func TestUserMistakes(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "htpasswd")
 	clitest.MustRun(t, "user", "add", "bob", "--file", file)

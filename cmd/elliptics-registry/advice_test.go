@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/rootcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // eachMessage calls f for each string in the program's source code. Concatenated strings count as
@@ -83,6 +84,7 @@ func eachAdvice(t *testing.T, f func(position string, a clitest.Advice)) {
 
 // Every command and flag that a message or a runbook names exists. With -v, the test lists them.
 func TestAdvisedCommandsExist(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	n := 0
 	eachAdvice(t, func(position string, a clitest.Advice) {

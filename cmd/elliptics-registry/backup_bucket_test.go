@@ -70,6 +70,7 @@ func TestRestoreDiscardsLoginsOnRequest(t *testing.T) {
 }
 
 func TestRestoreFromBucket(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	old := clitest.NewBucketSite(t, fake)

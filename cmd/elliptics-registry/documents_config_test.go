@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
@@ -171,6 +172,7 @@ func writeExampleFiles(t *testing.T) {
 // Each piece of YAML in the manual, also inside a sentence, passes check-config. The guide's blocks
 // build on each other, starting with the file of "init". The other examples build on the guide.
 func TestConfigurationInDocuments(t *testing.T) {
+	longtest.Skip(t)
 	type page struct{ name, text string }
 	var guide, others []page
 	documents(t, func(path, text string) {

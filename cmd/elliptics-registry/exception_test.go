@@ -60,6 +60,7 @@ func withdrawOn(s *clitest.WorldSite, id string) {
 }
 
 func TestExceptionCommands(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	s := newApprovingSite(t, s3test.NewServer(t))
 	s.Configure(`approvers: [lead, "robot:sec"]`, "approvers: [lead]")

@@ -210,3 +210,10 @@ func fillLarge(t *testing.T, store *images.Store, many int) {
 	}
 	require.NoError(t, g.Wait())
 }
+
+// copyDir copies a data directory that is not in use.
+func copyDir(t *testing.T, from string) string {
+	to := filepath.Join(t.TempDir(), "data")
+	require.NoError(t, os.CopyFS(to, os.DirFS(from)))
+	return to
+}

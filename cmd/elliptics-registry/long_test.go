@@ -1,9 +1,10 @@
+//go:build full
+
 package main
 
 import (
 	"context"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -49,13 +50,6 @@ func loseLargest(t *testing.T, dir string) {
 		_, err := s.Remove(ctx, largest)
 		require.NoError(t, err)
 	})
-}
-
-// copyDir copies a data directory that is not in use.
-func copyDir(t *testing.T, from string) string {
-	to := filepath.Join(t.TempDir(), "data")
-	require.NoError(t, os.CopyFS(to, os.DirFS(from)))
-	return to
 }
 
 // On every kind of terminal, a long-running command leaves only its results on the screen, and no

@@ -28,6 +28,7 @@ import (
 
 // TestMoveFromHarbor runs the configuration and the commands of docs/recipes/harbor.md.
 func TestMoveFromHarbor(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	newHarborMove(t, "embedded").followRecipe("priya")
 }

@@ -1,6 +1,10 @@
+//go:build full
+
 package main
 
 import (
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -47,4 +51,23 @@ func requireLines(t *testing.T, want, got []string) {
 	for i := range want {
 		require.Regexp(t, "^"+want[i]+"$", got[i])
 	}
+}
+
+// Tables fit a narrow terminal, and other commands accept the shortened digests from these tables.
+func TestNarrowTerminal(t *testing.T) {
+	t.Parallel()
+	dir := clitest.Serving(t, func(p *clitest.Pusher) {
+		p.Image("shop/app", "1.0", "anna", "the first app", nil)
+		p.Image("shop/app", "1.0", "anna", "the app", nil)
+	})
+	config := filepath.Join(dir, "registry.yml")
+	for cols, want := range map[int]string{80: `^\S+Z  (sha256:[0-9a-f]{12})  anna  available$`, 120: `^\S+Z  (sha256:[0-9a-f]{64})  anna  available$`} {
+		seen := clitest.Screen{Cols: cols, Rows: 20}.Run(t, nil, "history", "shop/app:1.0", "--config", config)
+		require.Zero(t, seen.Status)
+		require.Len(t, seen.Lines, 3)
+		m := regexp.MustCompile(want).FindStringSubmatch(seen.Lines[2])
+		require.NotNil(t, m, seen.Lines[2])
+		clitest.RunIn(t, dir, "undelete", "--dry-run", "shop/app:1.0@"+m[1]).Expect(t, 0)
+	}
+	require.Regexp(t, `sha256:[0-9a-f]{64}`, clitest.RunIn(t, dir, "history", "shop/app:1.0").Out, "a file has no width")
 }

@@ -61,6 +61,7 @@ func TestUnmountedDisk(t *testing.T) {
 
 // A copy that lies one level too deep leaves the new data directory without a store.
 func TestEmptyStartAtANewPathIsReported(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir := t.TempDir()
 	old, larger := filepath.Join(dir, "data"), filepath.Join(dir, "larger")

@@ -47,6 +47,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/stabletest"
 )
 
@@ -202,6 +203,7 @@ func TestJSONIsStable(t *testing.T) {
 
 // The JSON that commands print matches the types that TestJSONIsStable checks.
 func TestDocuments(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var secret, gone v1.Descriptor
 	dir := clitest.Serving(t, func(p *clitest.Pusher) {

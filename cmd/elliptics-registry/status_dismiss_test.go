@@ -22,6 +22,7 @@ import (
 )
 
 func TestDismiss(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	m := clitest.StartSite(t, "embedded", "policy: {access: [{name: a, admin: ['robot:nobody']}]}")[0]
 	id := regexp.MustCompile(`[a-z-]+:[0-9a-f]{8}`).FindString(m.Run(cli.StatusProblems, "status").Out)

@@ -50,6 +50,7 @@ func TestNewRegistriesAreHealthy(t *testing.T) {
 }
 
 func TestStatus(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	m := clitest.StartSite(t, "embedded", "policy: {access: [{name: a, repositories: ['**'], push: ['robot:ci'], admin: ['robot:admin']}]}")[0]
 	token := func(owner string) (file, secret string) {

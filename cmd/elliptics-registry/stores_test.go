@@ -212,6 +212,7 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 // Stores that were written by commit ee2d9e7 or later open with all their data, which
 // testdata/stores/README.md lists.
 func TestStoreOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6", "8aadaea9", "d3e2b8b0", "d54f2d3a", "04080636"}
 	newest := commits[len(commits)-2:]
@@ -519,6 +520,7 @@ func withoutRepository(t *testing.T, answers []storeAnswer, repository string) [
 // A store that commit af6ed6b wrote uses the layout of CNCF Distribution. The first start converts
 // it in place, keeping all data, including an unfinished upload.
 func TestStoreOfDistribution(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir, want := storeOf(t, "af6ed6b")
 	for i := range want.Answers {

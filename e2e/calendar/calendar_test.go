@@ -1,3 +1,5 @@
+//go:build full
+
 // Package calendar runs whole servers for simulated months, while clients keep working. Only the
 // servers' own background tasks clean up. Each scenario lasts at least three times as long as the
 // longest period in its rules.

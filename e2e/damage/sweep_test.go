@@ -1,3 +1,5 @@
+//go:build full
+
 // Package damage tests what one bad sector costs a single server. A trial damages one sector of a
 // small store, keeps using the registry, and then follows the runbook. The sweep is the set of all
 // trials.

@@ -1,3 +1,5 @@
+//go:build full
+
 package node_test
 
 // The tests of a registry on a simulated disk are in this package, because no other package can

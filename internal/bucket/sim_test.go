@@ -99,6 +99,7 @@ func simulateFaults(t *testing.T, seed uint64) {
 // TestSimulation checks the guarantees of the backup with faults and a careless operator, and then
 // checks that following the advice of the status leads to a clean state.
 func TestSimulation(t *testing.T) {
+	longtest.Skip(t)
 	for _, race := range races {
 		t.Run(race.name, func(t *testing.T) {
 			defer reportViolation(t)

@@ -1,3 +1,8 @@
+//go:build full
+
+// Internal test files make Go compile this package and its importers again, so they and the tests
+// that use them have the tag "full".
+
 package images
 
 import (

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 const (
@@ -59,6 +60,7 @@ func claimTag(t *testing.T, s *images.Store) error {
 }
 
 func TestWhenPushesWaitForAVerification(t *testing.T) {
+	longtest.Skip(t)
 	for _, ids := range [][]uint32{{1}, {1, 2, 3}} {
 		synctest.Test(t, func(t *testing.T) {
 			groups := imagestest.NewMemStore(ids...)

@@ -417,6 +417,7 @@ func simulation(prepare scenario, bug func(*mutant) kv.Store) kvtest.Play {
 var modelSeeds = kvtest.Seeds{First: 1, Runs: 100}
 
 func TestModel(t *testing.T) {
+	longtest.Skip(t)
 	halfEager := func(m *model, seed uint64) { m.eager = seed%2 == 0 }
 	modelSeeds.Check(t, simulation(halfEager, nil))
 }

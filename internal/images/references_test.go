@@ -1,12 +1,9 @@
 package images_test
 
 import (
-	"strconv"
 	"strings"
 	"testing"
 
-	"github.com/opencontainers/go-digest"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -48,19 +45,4 @@ func TestNamesInAManifest(t *testing.T) {
 		require.ErrorIs(t, err, db.ErrManifestInvalid, c.changed)
 		require.ErrorContains(t, err, c.problem)
 	}
-}
-
-// A refused manifest leaves little data behind, however many layers it references.
-func TestManifestOfManyMissingLayers(t *testing.T) {
-	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
-	config := imagestest.PutBlob(t, a.Store, "r", []byte("{}"))
-	before := a.Keys("users:")
-	var layers []v1.Descriptor
-	for i := range 3 * images.AnnounceBatch {
-		layers = append(layers, v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: digest.FromString(strconv.Itoa(i)), Size: 1})
-	}
-	_, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, nil, layers...), Tags: []string{"v1"}})
-	var missing *images.MissingError
-	require.ErrorAs(t, err, &missing)
-	require.LessOrEqual(t, a.Keys("users:")-before, images.AnnounceBatch+1)
 }

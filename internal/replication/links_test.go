@@ -1,3 +1,5 @@
+//go:build full
+
 // Package replication_test runs the cache, a follower, and an import through the same links and
 // upstreams, in virtual time.
 package replication_test

@@ -18,6 +18,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 const module = "github.com/elliptics-registry/elliptics-registry/"
@@ -191,6 +193,7 @@ func TestOnlyTheRootImportsCommands(t *testing.T) {
 // The storage driver exists for other registries, so the server links neither the driver nor
 // Distribution's application. It also avoids gRPC, which would dominate the first build.
 func TestServeLinksNoDriver(t *testing.T) {
+	longtest.Skip(t)
 	list, err := exec.CommandContext(t.Context(), "go", "list", "-deps", module+"internal/server").Output()
 	require.NoError(t, err)
 	linked := strings.Fields(string(list))
@@ -209,6 +212,7 @@ func TestServeLinksNoDriver(t *testing.T) {
 }
 
 func TestProgramLinksNoTestHelpers(t *testing.T) {
+	longtest.Skip(t)
 	linked := goList(t, "-deps", "./cmd/elliptics-registry")
 	require.Contains(t, linked, module+"internal/server")
 	for _, p := range linked {
@@ -221,6 +225,7 @@ func TestProgramLinksNoTestHelpers(t *testing.T) {
 // Users link the storage driver into their own build of Distribution, so it must not bring along
 // the libraries of features that only this registry has.
 func TestDriverLinksOnlyStorage(t *testing.T) {
+	longtest.Skip(t)
 	list, err := exec.CommandContext(t.Context(), "go", "list", "-deps", module+"driver").Output()
 	require.NoError(t, err)
 	linked := strings.Fields(string(list))

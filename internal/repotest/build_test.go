@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/goldentest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // goList returns the words that "go list" prints for the platform of the container image.
@@ -27,6 +28,7 @@ func goList(t *testing.T, args ...string) []string {
 // Every module adds to the first build, so a new one must show in review. go.mod does not show it,
 // because it also lists the modules of the tests and of the driver.
 func TestModulesOfTheProgram(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	modules := goList(t, "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}}{{end}}{{end}}", "./cmd/elliptics-registry")
 	slices.Sort(modules)
@@ -37,6 +39,7 @@ func TestModulesOfTheProgram(t *testing.T) {
 // Linking the server takes several seconds and a gigabyte of memory, and almost every change
 // repeats it for each of these test programs.
 func TestFewTestProgramsLinkTheServer(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	allowed := []string{
 		"cmd/elliptics-registry",
@@ -52,7 +55,7 @@ func TestFewTestProgramsLinkTheServer(t *testing.T) {
 	const server = module + "internal/server"
 	const importers = `{{range .Deps}}{{if eq . "` + server + `" "` + server + ` [` + server + `.test]"}}{{$.ImportPath}}{{end}}{{end}}`
 	var linking []string
-	for _, path := range goList(t, "-test", "-f", importers, "./...") {
+	for _, path := range goList(t, "-tags", "full", "-test", "-f", importers, "./...") {
 		if tested, isProgram := strings.CutSuffix(path, ".test"); isProgram {
 			linking = append(linking, strings.TrimPrefix(tested, module))
 		}
@@ -63,8 +66,9 @@ func TestFewTestProgramsLinkTheServer(t *testing.T) {
 // The package clitest imports every command. In a test of a package below internal/cli, it would
 // make Go compile all importers of that package again.
 func TestOnlyTheProgramsTestsRunCommands(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const isClitest = `{{if eq . "` + module + `internal/cli/clitest"}}{{$.ImportPath}}{{end}}`
 	const importers = `{{range .TestImports}}` + isClitest + `{{end}} {{range .XTestImports}}` + isClitest + `{{end}}`
-	require.Equal(t, []string{module + "cmd/elliptics-registry"}, goList(t, "-f", importers, "./..."))
+	require.Equal(t, []string{module + "cmd/elliptics-registry"}, goList(t, "-tags", "full", "-f", importers, "./..."))
 }

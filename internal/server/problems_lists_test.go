@@ -8,9 +8,11 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 func TestNearlyFullLedgerIsReported(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	r := configFile{more: `policy: {quotas: [{name: q, prefix: team, bytes: 1GiB}]}`}.start(t)
 	records := r.Storage().Store()

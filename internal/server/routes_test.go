@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/goldentest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
@@ -106,6 +107,7 @@ func writeAsDistribution(t *testing.T, s *config.Settings, path string) {
 
 // Each route's response in each state of the registry and its storage matches the golden file.
 func TestRoutes(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const prefix = "/registry"
 	c := ellipticstest.Start(t)

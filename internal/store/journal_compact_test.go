@@ -12,11 +12,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // Appends keep interfering with the compaction of a busy list. Each attempt reads the entire list,
 // so the attempts on a long list must be rare, but must not stop.
 func TestCompactionOfLongListIsPaced(t *testing.T) {
+	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		groups := kvtest.NewMem(1)
 		r := newTestStore(t, groups, Options{})

@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 const (
@@ -216,6 +217,7 @@ func TestOnlyGroupIsAwaitedForALookup(t *testing.T) {
 }
 
 func TestDistantGroupIsReadLastUntilItRecovers(t *testing.T) {
+	longtest.Skip(t)
 	const ms = time.Millisecond
 	for _, trips := range [][]time.Duration{
 		{nearTrip, nearTrip, 8 * ms},

@@ -7,7 +7,7 @@
 // This runs the tests, and the programs that they build, a year ahead:
 //
 //	export GOFLAGS="-overlay=$(go -C tools/clock run . "$PWD/clock")"
-//	CLOCK_OFFSET=8760h ELLIPTICS_TEST_LONG=1 go test -count 1 ./...
+//	CLOCK_OFFSET=8760h ELLIPTICS_TEST_LONG=1 go test -tags full -count 1 ./...
 //
 // CLOCK_OFFSET is a duration, such as "8760h". The monotonic clock, and so all timeouts, are
 // unaffected, as are file times.

@@ -25,12 +25,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
 )
 
 // Whatever else is damaged, accepting the loss keeps every intact image listed and safe from
 // garbage collection.
 func TestAcceptedLossKeepsIntactImages(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	racetest.SkipSequential(t)
 	intact := filepath.Join(t.TempDir(), "data")

@@ -163,6 +163,7 @@ func lines(r *Report) (list []string) {
 }
 
 func TestFsckChecksImages(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	d := open(t, ellipticstest.Start(t, 1), "1")
 	d.noTrash(t)

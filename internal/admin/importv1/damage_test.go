@@ -11,10 +11,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1/v1test"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // Each kind of damage is reported and does not affect other images.
 func TestDamage(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	f := start(t, 1)
 	good, app, _ := family()
@@ -184,6 +186,7 @@ func TestDamagedCopy(t *testing.T) {
 
 // A series of consecutive storage errors ends the run. Other kinds of errors do not end it.
 func TestStopsAfterStorageErrors(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	f := start(t, 1)
 	var names []string

@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 const config = `{"os":"linux"}`
@@ -132,6 +133,7 @@ func TestBothToolsGiveTheSameReport(t *testing.T) {
 }
 
 func TestMisbehavingToolFailsTheScan(t *testing.T) {
+	longtest.Skip(t)
 	for misbehave, want := range map[string]string{
 		`touch "$TMPDIR/left"; kill -KILL $$`:                                                     "grype ended with signal: killed",
 		`yes | head -c 300000 >&2; printf '[0002] ERROR \033[31mno\nmemory\033[0m\n' >&2; exit 1`: "grype ended with exit status 1: no memory",

@@ -15,6 +15,7 @@ import (
 
 // A removed machine learns of its removal, and can only come back as a new member.
 func TestRemove(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		s.write(s.names[0], 0)

@@ -7,9 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 func TestPauseStopsTheChangesOfAllMembers(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		send := func(holder string, action replicated.PauseAction) error {

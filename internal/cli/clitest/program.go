@@ -225,3 +225,6 @@ func Await(t *testing.T, what string, done func() bool) {
 		require.True(t, time.Now().Before(deadline), "timeout while waiting for %s", what)
 	}
 }
+
+// WaitTimeout limits each wait for the program. It is long because the machine may be busy.
+const WaitTimeout = 30 * time.Second

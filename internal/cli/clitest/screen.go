@@ -1,10 +1,11 @@
+//go:build full
+
 package clitest
 
 import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"charm.land/cvt"
 	"github.com/creack/pty"
@@ -101,5 +102,3 @@ func visible(terminal *cvt.Emulator) (lines []string) {
 	}
 	return lines
 }
-
-const WaitTimeout = 30 * time.Second

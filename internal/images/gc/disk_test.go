@@ -17,11 +17,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // An immediate collection rewrites no data file while nothing is deleted. After a deletion or a
 // purge, the image leaves the disk, although it is a tiny part of its file.
 func TestImmediateCollectionErasesFromTheDisk(t *testing.T) {
+	longtest.Skip(t)
 	ctx := t.Context()
 	dir := t.TempDir()
 	storage, err := backend.Open(ctx, config.Parameters{Driver: config.Driver{Groups: []uint32{1}}, Embedded: dir, Sync: "none"}, slog.New(slog.DiscardHandler))

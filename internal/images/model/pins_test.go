@@ -1,3 +1,5 @@
+//go:build full
+
 package model
 
 // This file adds pins to the protocol, and an index to the world. A pin is an entry in a manifest's

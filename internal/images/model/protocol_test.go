@@ -1,3 +1,5 @@
+//go:build full
+
 // Package model is a model checker for the replication of tags, manifests, and blobs. It contains
 // only tests. Each of three replicas executes one single-key request at a time: a read, an append
 // to a list, or a write that is ignored if a newer version exists. Every request needs a majority.

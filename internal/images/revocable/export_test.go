@@ -1,3 +1,7 @@
+//go:build full
+
+// This file makes Go compile the importers of this package again, so it has the tag "full".
+
 package revocable
 
 // Example is a kind that only the table knows.

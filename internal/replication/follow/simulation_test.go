@@ -355,6 +355,7 @@ func (s *simulation) converge(p *process) {
 }
 
 func TestSimulation(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	runs := longtest.Seeds(12)
 	if testing.Short() {

@@ -130,6 +130,7 @@ func randomLayer(size int, seed uint64) registrytest.Blob {
 // A new node can pull each of these images while upstream is down. No blob crosses the link twice,
 // and no layer does unless a node has pulled an image that lists it.
 func TestWholeImagesModel(t *testing.T) {
+	longtest.Skip(t)
 	seedtest.Run(t, "seed ", 0, 10, func(t *testing.T, seed uint64) {
 		synctest.Test(t, func(t *testing.T) {
 			playWholeImages(t, newFleet(t, []string{"", "upstream.example"}[seed%2], 0), rand.New(rand.NewPCG(seed, 3)))

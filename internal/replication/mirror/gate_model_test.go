@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
@@ -16,6 +17,7 @@ import (
 // Whatever upstream publishes, the nodes of two platforms get only signed and clean images. A node
 // gets one whenever its last image passes, and finally gets the newest.
 func TestGateModel(t *testing.T) {
+	longtest.Skip(t)
 	seedtest.Run(t, "seed ", 0, 6, func(t *testing.T, seed uint64) {
 		synctest.Test(t, func(t *testing.T) {
 			w := &gateWorld{gated: newGated(t, "upstream.example/**"), isSigned: map[digest.Digest]bool{}, isClean: map[digest.Digest]bool{}}

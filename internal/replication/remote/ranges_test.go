@@ -233,6 +233,7 @@ func withFaults(blob *remotetest.Blob, seed uint64, share float64) http.Handler 
 // Downloads compete for a few buffers, meet faults, and are closed or canceled at any point. Each
 // returns the blob's bytes in order, and reports the end only at the end.
 func TestModelOfRanges(t *testing.T) {
+	longtest.SkipConcurrent(t)
 	for seed := range seedtest.Range(t, 0, 60) {
 		inBubble(t, fmt.Sprint("seed ", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))

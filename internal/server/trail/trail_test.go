@@ -212,6 +212,7 @@ func TestRecordsReachTheDiskUnasked(t *testing.T) {
 }
 
 func TestFloodDisplacesNothingElse(t *testing.T) {
+	longtest.Skip(t)
 	w := newWriter(t, "")
 	now := time.Now()
 	const flood = 1_000_000
@@ -499,6 +500,7 @@ func TestCommandCreatesNoDataDirectory(t *testing.T) {
 
 // Whatever happens to a copy, a search finds the right records, or reports a gap.
 func TestDamageIsAGap(t *testing.T) {
+	longtest.Skip(t)
 	w := newWriter(t, "")
 	for i := range 30 {
 		w.Record(push(fmt.Sprint(i)))
@@ -544,6 +546,7 @@ func TestDamageIsAGap(t *testing.T) {
 // Machines write, crash, restart, and upload at random, while the bucket fails. Searches in pages
 // then find each record exactly once and in order.
 func TestModel(t *testing.T) {
+	longtest.Skip(t)
 	for seed := range uint64(longtest.Seeds(5)) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))

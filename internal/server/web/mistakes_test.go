@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // marker occurs in the input of every sample, and on no page by itself.
@@ -200,6 +201,7 @@ func newSiteWithAllForms(t *testing.T, change ...func(*Options)) *site {
 }
 
 func TestAMistakeKeepsTheForm(t *testing.T) {
+	longtest.Skip(t)
 	s := newSiteWithAllForms(t)
 	for _, sample := range sampleMistakes {
 		t.Run(cmp.Or(sample.form, sample.page)+" "+sample.field, func(t *testing.T) {

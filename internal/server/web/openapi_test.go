@@ -30,6 +30,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
@@ -222,6 +223,7 @@ func (c *apiClient) checkQueries() {
 }
 
 func TestResponsesMatchOpenAPI(t *testing.T) {
+	longtest.Skip(t)
 	c := newAPIClient(t, hub{}.configure, func(o *Options) {
 		withTokens(o)
 		o.Waiting = func(context.Context, string) ([]delay.Image, error) {

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // sampleSubmission describes how a user successfully submits a form.
@@ -118,6 +119,7 @@ func TestEveryFormIsGuardedAndSampled(t *testing.T) {
 }
 
 func TestEveryFormActsOnceOnWhatItShowed(t *testing.T) {
+	longtest.Skip(t)
 	for _, sample := range sampleSubmissions {
 		t.Run(sample.template+" "+sample.form, func(t *testing.T) {
 			t.Parallel()

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // The keys of a record, a list, and a chunk begin with these prefixes.
@@ -130,6 +131,7 @@ func TestTwoDamagedReplicasAreReportedAndNotOverwritten(t *testing.T) {
 // After a crash inside a write, dnet_ioserv rejects every request for a record until its next
 // restart, and may omit the record from its listing.
 func TestRejectedReplicaIsReportedEvenIfItIsNotListed(t *testing.T) {
+	longtest.Skip(t)
 	for _, prefix := range prefixes {
 		synctest.Test(t, func(t *testing.T) {
 			groups, records := coldStore(t)

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
@@ -34,6 +35,7 @@ const (
 // registry writes to it, with delays and with misses. No majority may ever lack an acknowledged
 // write without showing damage, and in the end each group has all of them.
 func TestSimulationOfHealing(t *testing.T) {
+	longtest.Skip(t)
 	kvtest.UseOneThread(t)
 	for seed := range seedtest.Range(t, 1, 300) {
 		require.Empty(t, playHealing(t, seed, ""), "seed %d", seed)

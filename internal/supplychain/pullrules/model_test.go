@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
@@ -111,6 +112,7 @@ func (m *model) change(r *rand.Rand, f *fixture) {
 // whatever the caches hold. In particular, only the key of release can make an image or a chart
 // pullable.
 func TestModel(t *testing.T) {
+	longtest.Skip(t)
 	outcomes := make(map[string]int)
 	for seed := range seedtest.Range(t, 0, 40) {
 		r, f, m := rand.New(rand.NewPCG(seed, 0)), newFixture(t), &model{signatureTags: make(map[*node]*node)}

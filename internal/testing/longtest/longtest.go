@@ -2,6 +2,7 @@
 // second of CPU time, and runs in full only if the environment has ELLIPTICS_TEST_LONG=1.
 //
 // Use this package directly in a test function, because tools/test-long.sh searches for it there.
+// A test that is slow to compile or link needs the build tag "full"; see docs/testing.md.
 package longtest
 
 import (

@@ -59,7 +59,7 @@ func (s Sources) Build(t *testing.T) Program {
 	require.NoError(t, err)
 	overlay, program := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "planted.exe")
 	require.NoError(t, os.WriteFile(overlay, content, 0o600))
-	out, err := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-overlay", overlay, "-c", "-o", program, ".").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "go", "test", "-tags=full", "-vet=off", "-overlay", overlay, "-c", "-o", program, ".").CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return Program(program)
 }

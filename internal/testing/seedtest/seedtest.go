@@ -85,5 +85,5 @@ func explainFailure(t *testing.T, seed uint64) {
 		directory += strings.TrimSuffix(strings.TrimPrefix(info.Path, info.Main.Path), ".test")
 	}
 	test, _, _ := strings.Cut(t.Name(), "/")
-	t.Logf("to repeat this seed: ELLIPTICS_TEST_LONG=1 go test %s -run '^%s$' -seed=%d -seeds=1", directory, test, seed)
+	t.Logf("to repeat this seed: ELLIPTICS_TEST_LONG=1 go test -tags full %s -run '^%s$' -seed=%d -seeds=1", directory, test, seed)
 }

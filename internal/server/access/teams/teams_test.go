@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // machine is a registry's Store, with helpers.
@@ -186,6 +187,7 @@ func BenchmarkTeams(b *testing.B) {
 }
 
 func TestOversizedTeamFitsIntoAnExport(t *testing.T) {
+	longtest.Skip(t)
 	const maxLine = 1 << 20 // as in package statefile
 	source := newMachine(t, kvtest.NewMem(1, 2, 3), 0)
 	empty := source.create("shop")
