@@ -46,7 +46,7 @@ func (c *Consent) Attach(cmd *cobra.Command, yesUsage, refusal string) {
 // preview shows that it needs consent, the command must return a usage error unless Yes is set.
 func (c *Consent) AttachForSomeCases(cmd *cobra.Command, yesUsage string) {
 	cmd.Flags().BoolVar(&c.Yes, "yes", false, yesUsage)
-	DryRunVar(cmd.Flags(), &c.dryRun, "only print the preview, and exit with status 0")
+	DryRunVar(cmd.Flags(), &c.dryRun, "only print the preview")
 }
 
 // IsDryRun reports whether --dry-run was given.

@@ -66,8 +66,8 @@ a backup also restores tag histories and, with --tokens, the tokens. Anything th
 cannot be imported is listed, and makes the exit status 1. So does a REPOSITORY or a
 pattern that selects nothing.
 
-Retention ranks imported tags by their original pushes. If the source does not reveal
-these times, as with an OCI layout, the tags rank as the newest. If a rule would then
+Retention orders imported tags by their original pushes. If the source does not reveal
+these times, as with an OCI layout, the tags become the newest. If a rule would then
 delete a tag that was pushed here, or if a shared budget would delete a tag of another
 repository, the command names that tag and skips the repository, unless --yes is given.
 A dry run checks neither quotas nor immutable tags.
@@ -138,7 +138,7 @@ func Import() *cobra.Command {
 	f.registry.add(cmd)
 	fs := cmd.Flags()
 	fs.BoolVar(&f.options.Overwrite, "overwrite", false, "also replace tags that were pushed to this registry")
-	fs.BoolVar(&f.options.Displace, "yes", false, "also import the repositories whose undated tags or shared budgets make retention delete existing tags")
+	fs.BoolVar(&f.options.Displace, "yes", false, "also import the repositories that would make retention delete existing tags")
 	fs.BoolVar(&f.options.IncludePurged, "include-purged", false, includePurgedUsage)
 	fs.BoolVar(&f.options.NoTags, "no-tags", false, "import the images without setting tags, as to restore the layers of an earlier export")
 	cli.DryRunVar(fs, &f.options.DryRun, "only list what would be imported")

@@ -70,7 +70,7 @@ func (im *Importer) skipDisplacing(ctx context.Context, selected []string) error
 		}
 		cause := "its images would exceed a shared budget"
 		if im.hasUndatedTags(from) {
-			cause = "its undated tags would rank as the newest"
+			cause = "its tags without a push time would become the newest"
 		}
 		im.skipUnlessAccepted(from, cause+", so retention would delete "+listNames(names))
 		for _, name := range names {
