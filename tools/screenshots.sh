@@ -40,4 +40,4 @@ shot files 790 'compare/files?from=data/forecast:1.4&to=data/forecast:1.5'
 shot deleted 520 deleted
 prepare refusals # A team's page shows them without waiting.
 shot team 760 team/shop
-shot untagged 700 untagged/ci/nightly
+shot untagged 650 untagged/ci/nightly

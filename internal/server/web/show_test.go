@@ -47,7 +47,7 @@ func TestShow(t *testing.T) {
 		o.Cluster = func(context.Context) Cluster {
 			return Cluster{
 				Status: "ok", Needed: 1, Replicas: []Replica{{1, "up"}},
-				Disks:  []Disk{{Group: 1, Used: 200 << 20, Free: 270 << 20, Size: 512 << 20}},
+				Disks:  []Disk{{Group: 1, Used: 256 << 20, Free: 214 << 20, Size: 512 << 20}},
 				Checks: []Check{{Command: "fsck", Ended: time.Now().Add(-30 * time.Hour)}, {Command: "scrub", Ended: time.Now().Add(-4 * 24 * time.Hour), Repaired: 3}},
 			}
 		}
