@@ -21,9 +21,20 @@ func readCached(f vfs.File, b []byte, pos int64) bool {
 
 // dropCached takes a synced range of a file out of the page cache, if it can.
 func dropCached(f vfs.File, pos, n int64) {
+	advise(f, func(fd uintptr) { _ = unix.Fadvise(int(fd), pos, n, unix.FADV_DONTNEED) })
+}
+
+// startWriteback lets the disk begin to write a range of a file. Unlike vfs.File.SyncTo, it must
+// not wait, because a call that waits takes the report of a failed write away from the next sync.
+func startWriteback(f vfs.File, pos, n int64) {
+	advise(f, func(fd uintptr) { _ = unix.SyncFileRange(int(fd), pos, n, unix.SYNC_FILE_RANGE_WRITE) })
+}
+
+// advise makes an optional system call, if f is a real file.
+func advise(f vfs.File, call func(fd uintptr)) {
 	if file, ok := f.(syscall.Conn); ok {
 		if conn, err := file.SyscallConn(); err == nil {
-			_ = conn.Control(func(fd uintptr) { _ = unix.Fadvise(int(fd), pos, n, unix.FADV_DONTNEED) })
+			_ = conn.Control(call)
 		}
 	}
 }

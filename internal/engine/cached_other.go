@@ -12,6 +12,8 @@ func readCached(vfs.File, []byte, int64) bool { return false }
 
 func dropCached(vfs.File, int64, int64) {}
 
+func startWriteback(vfs.File, int64, int64) {}
+
 func evictPage(vfs.File, int64) bool { return true }
 
 func mayBeCached(vfs.File, int64, int64) bool { return true }

@@ -224,6 +224,10 @@ var scratch = sync.Pool{New: func() any { b := make([]byte, 0, 128<<10); return 
 // twice the CPU time.
 const writePiece = 128 << 10
 
+// writebackPiece is how many bytes of a large frame go to the disk while the rest is still being
+// written. Otherwise, the disk would be idle until the sync, in each request of a chunked push.
+const writebackPiece = 4 * writePiece
+
 // write writes a frame to the segment. A large frame is written in pieces, and each piece is
 // checksummed while it is in the CPU cache. The header depends on these checksums, so it is written
 // last. This order is safe, because no reader accesses a frame before the frame is complete.
@@ -267,6 +271,9 @@ func (g *segment) write(pos uint64, f *frame, data [][]byte) error {
 			}
 			if err := flush(); err != nil {
 				return err
+			}
+			if to%writebackPiece == 0 && to-writebackPiece >= int64(pos+at) {
+				startWriteback(g.file, to-writebackPiece, writebackPiece)
 			}
 		}
 	}
