@@ -127,6 +127,20 @@ func TestCopyRepository(t *testing.T) {
 	require.Equal(t, "already there: new:a (1 attachment)\n", clitest.MustRun(t, "copy", s.Base, "old:a", "new").Out)
 }
 
+func TestCopyOfRepositoryPassesUnscannedTag(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewSite(t, `policy: {access: [{name: all, repositories: ["**"], push: [anonymous]}], pull: [{name: scanned, repositories: [old], severity: critical, grace: 0s, requirescan: true, mode: enforce}]}`)
+	pusher := s.Serve()
+	s.API().Push("old", registrytest.Image("unscanned"), "1")
+	scanned := s.API().Push("old", registrytest.Image("scanned"), "2")
+	_, err := scans.New(pusher.Store).Put(t.Context(), "old", scanned.Digest, &scan.Report{Scanner: "test 1"})
+	require.NoError(t, err)
+
+	r := clitest.Run(t, "copy", s.Base, "old", "new").Expect(t, cli.StatusIncomplete)
+	require.Equal(t, "copied new:2 (no attachments)\n", r.Out)
+	require.Contains(t, r.ErrOut, "1 of 2 tags could not be copied: 1")
+}
+
 func TestCopyWaitsForTheVerdict(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewSite(t, `policy: {access: [{name: all, repositories: ["**"], push: [anonymous]}], pull: [{name: scanned, repositories: [prod], severity: critical, grace: 0s, requirescan: true, mode: enforce}]}`)

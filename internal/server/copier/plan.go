@@ -42,6 +42,7 @@ type push struct {
 	manifest *images.Manifest
 	blobs    []db.Reference // are mounted first
 	tag      string         // "" for a push by digest
+	movesTag bool           // the tag is new, or has another image
 	// previous, if not nil, is the image that the tag must point to, or "" if it must not exist.
 	previous *digest.Digest
 }
@@ -66,10 +67,8 @@ func (p *plan) prepare(ctx context.Context) (err error) {
 		if err := p.addReferrers(ctx, subject); err != nil {
 			return err
 		}
-		for _, tag := range images.AttachedTags(subject) {
-			if err := p.addAttachedTag(ctx, tag); err != nil {
-				return err
-			}
+		if err := p.addAttachedTags(ctx, subject); err != nil {
+			return err
 		}
 	}
 	if p.Destination.Tag == "" {
@@ -171,20 +170,26 @@ func (p *plan) addReferrers(ctx context.Context, subject digest.Digest) error {
 	}
 }
 
-// addAttachedTag plans the push of an attached tag, if the source has it, and if the destination
-// loses nothing by it.
-func (p *plan) addAttachedTag(ctx context.Context, tag string) error {
-	if tag == p.Destination.Tag { // A requested digest tag is set last, like any other.
-		return nil
-	}
+// addAttachedTags plans the pushes of the attached tags that the source has for a manifest.
+func (p *plan) addAttachedTags(ctx context.Context, subject digest.Digest) error {
 	// The API would answer 404 for a damaged manifest too, and the copy would silently lack it.
-	d, err := p.target(ctx, p.Source.Repository, tag)
+	tags, err := p.store.ReadTags(ctx, p.Source.Repository, images.AttachedTags(subject))
 	if err != nil {
 		return err
 	}
-	if d == "" {
-		return nil
+	for _, t := range tags {
+		if t.Digest == "" || t.Name == p.Destination.Tag { // A requested digest tag is set last.
+			continue
+		}
+		if err := p.addAttachedTag(ctx, t.Name); err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+// addAttachedTag plans the push of an attached tag, if the destination loses nothing by it.
+func (p *plan) addAttachedTag(ctx context.Context, tag string) error {
 	m, err := p.read(ctx, tag)
 	if err != nil {
 		return err
@@ -218,7 +223,7 @@ func (p *plan) addAttachedTag(ctx context.Context, tag string) error {
 		p.note("a signature in cosign's tag format names the repository in which it was made, so Podman and CRI-O may refuse the copy; " +
 			"sign the copy too, or set signedIdentity in their policy.json")
 	}
-	return p.add(ctx, push{manifest: m, tag: tag, previous: &previous})
+	return p.add(ctx, push{manifest: m, tag: tag, movesTag: previous != m.Digest, previous: &previous})
 }
 
 // isStaleReferrersTag reports whether the attached tag, which points to m, lists a referrer that
@@ -318,6 +323,7 @@ func (p *plan) addRequestedTag(ctx context.Context) error {
 	}
 	last := &p.pushes[len(p.pushes)-1]
 	last.tag = p.Destination.Tag
+	last.movesTag = previous != p.root.Digest
 	if p.Replaces != nil {
 		last.previous = &previous
 	}

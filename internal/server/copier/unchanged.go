@@ -3,6 +3,7 @@ package copier
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -11,6 +12,9 @@ import (
 // changesNothing reports whether the destination has every tag, manifest, and blob of the plan.
 // Damaged content reads as missing, so a copy heals it.
 func (p *plan) changesNothing(ctx context.Context) (bool, error) {
+	if slices.ContainsFunc(p.pushes, func(next push) bool { return next.movesTag }) {
+		return false, nil
+	}
 	for _, next := range p.pushes {
 		isStored, err := p.isStored(ctx, next)
 		if err != nil {
@@ -40,11 +44,7 @@ func (p *plan) isStored(ctx context.Context, next push) (bool, error) {
 			return false, nil
 		}
 	}
-	if next.tag == "" {
-		return true, nil
-	}
-	current, err := p.target(ctx, p.Destination.Repository, next.tag)
-	return current == next.manifest.Digest, err
+	return true, nil
 }
 
 // needsMount reports whether the destination lacks a blob, other than a foreign layer that the
