@@ -3,8 +3,6 @@ package denylist
 import (
 	"cmp"
 	"hash/crc32"
-	"iter"
-	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -75,11 +73,6 @@ func (l *List) Entries() []Entry {
 
 // IsEmpty reports whether the list blocks nothing.
 func (l *List) IsEmpty() bool { return len(l.Entries()) == 0 }
-
-// Digests returns the digests that any entry covers.
-func (l *List) Digests() iter.Seq[digest.Digest] {
-	return maps.Keys(cmp.Or(l, empty).byDigest)
-}
 
 var empty = New()
 

@@ -187,10 +187,6 @@ func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used
 		return err
 	}
 	blocks := x.images.Denylist(ctx)
-	blockedConfigs := make(map[digestKey]digest.Digest) // The search index abbreviates them.
-	for d := range blocks.Digests() {
-		blockedConfigs[keyOf(d)] = d
-	}
 	for batch := range slices.Chunk(v.repositories, listBatch) {
 		keys := make([]string, len(batch))
 		for i, r := range batch {
@@ -204,7 +200,7 @@ func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used
 			place := denylist.Place{Repository: r.name, IsCached: x.opt.Mirrored(r.name)}
 			for j := range r.manifests {
 				m := &r.manifests[j]
-				if m.isImage && blocks.Of(place, denylist.Identity{Digests: []digest.Digest{m.digest}, Config: blockedConfigs[m.config]}) == nil {
+				if m.isImage && blocks.Of(place, denylist.Identity{Digests: []digest.Digest{m.digest}, Config: m.configDigest}) == nil {
 					f(found{repository: r, manifest: m}, activity{r.name, pulled[i], environments})
 				}
 			}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -113,7 +112,7 @@ func (x *Index) readUnindexed(ctx context.Context, repository string, d digest.D
 		return nil, err
 	}
 	doc := stored.Document()
-	m := &manifest{digest: d, content: content{isImage: scans.Scannable(doc), config: configKey(doc), children: childrenOf(doc)}}
+	m := &manifest{digest: d, content: contentOf(doc)}
 	if m.isImage {
 		m.layers = layerKeys(doc)
 		blob, err := x.images.BlobEvenIfDeleted(ctx, repository, doc.Config.Digest)

@@ -46,10 +46,12 @@ type content struct {
 	// lacks a blob until a client pulls it.
 	retry    bool
 	layers   []digestKey
-	config   digestKey // the digest of the configuration; 0 for an index
+	config   digestKey // abbreviates configDigest; 0 for an index
 	lineage  lineage
 	children []child
 	sbom     *attachedSBOM // nil unless the manifest contains an SBOM
+
+	configDigest digest.Digest // complete, because blocks match it
 }
 
 // child is an entry of an image index.
@@ -127,7 +129,8 @@ func (u *update) readContent(ctx context.Context, repository string, d digest.Di
 		return c, err
 	}
 	doc := m.Document()
-	c = content{pushed: format.Timestamp(m.Pushed.UnixNano()), isImage: scans.Scannable(doc), config: configKey(doc), children: childrenOf(doc)}
+	c = contentOf(doc)
+	c.pushed = format.Timestamp(m.Pushed.UnixNano())
 	if c.isImage {
 		if err := u.readLayers(ctx, repository, doc, &c); err != nil {
 			return c, err
@@ -136,11 +139,13 @@ func (u *update) readContent(ctx context.Context, repository string, d digest.Di
 	return c, u.readSBOMs(ctx, repository, doc, &c)
 }
 
-func configKey(doc *db.Document) digestKey {
-	if doc.Config == nil {
-		return 0
+// contentOf returns the fields that need only the manifest's text.
+func contentOf(doc *db.Document) content {
+	c := content{isImage: scans.Scannable(doc), children: childrenOf(doc)}
+	if doc.Config != nil {
+		c.config, c.configDigest = keyOf(doc.Config.Digest), doc.Config.Digest
 	}
-	return keyOf(doc.Config.Digest)
+	return c
 }
 
 func childrenOf(doc *db.Document) (children []child) {

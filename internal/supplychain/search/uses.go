@@ -5,13 +5,12 @@ import (
 	"slices"
 
 	"github.com/opencontainers/go-digest"
-	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/distinct"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // Uses says where an image went. Its lists are sorted by repository and digest, and include
@@ -118,16 +117,11 @@ func (x *Index) findUses(
 	for _, image := range slices.Concat(uses.Copies, uses.Descendants) {
 		uses.Environments = append(uses.Environments, image.Environments...)
 	}
-	uses.Environments = sortedSet(uses.Environments)
+	uses.Environments = distinct.Sorted(uses.Environments)
 	return uses, nil
 }
 
-func sortedSet(list []string) []string {
-	slices.Sort(list)
-	return slices.Compact(list)
-}
-
-// addUses adds the images of one repository. After an error, some lack their details.
+// addUses adds the images of one repository. After an error, they lack their environments.
 func (x *Index) addUses(ctx context.Context, uses *Uses, s *subject, in *inventory, runs *running.List) error {
 	var matches []*manifest
 	for _, m := range in.manifests {
@@ -138,30 +132,14 @@ func (x *Index) addUses(ctx context.Context, uses *Uses, s *subject, in *invento
 	if len(matches) == 0 {
 		return nil
 	}
-	var g errgroup.Group
-	g.SetLimit(16)
-	var environments map[digest.Digest][]string
-	g.Go(func() (err error) {
-		environments, err = runs.Images(ctx, in.name)
-		return err
-	})
-	configs := make([]digest.Digest, len(matches))
-	for i, m := range matches {
-		if m.config != 0 {
-			g.Go(func() (err error) {
-				configs[i], err = x.configOf(ctx, in.name, m.digest)
-				return err
-			})
-		}
-	}
-	err := g.Wait()
+	environments, err := runs.Images(ctx, in.name)
 	parents := in.parents()
 	blocks := x.images.Denylist(ctx)
-	for i, m := range matches {
+	for _, m := range matches {
 		image := in.describe(m, parents)
-		image.Identity = denylist.Identity{Digests: []digest.Digest{m.digest}, Config: configs[i], Platforms: m.platforms()}
+		image.Identity = denylist.Identity{Digests: []digest.Digest{m.digest}, Config: m.configDigest, Platforms: m.platforms()}
 		if m.isImage {
-			image.Config = configs[i]
+			image.Config = m.configDigest
 			image.IsIdentifiedByConfig = s.configs[m.config] || len(m.lineage.layers) > 0
 		}
 		image.Blocked = blocks.Of(denylist.Place{Repository: in.name, IsCached: x.opt.Mirrored(in.name)}, image.Identity) != nil
@@ -171,17 +149,6 @@ func (x *Index) addUses(ctx context.Context, uses *Uses, s *subject, in *invento
 		}
 	}
 	return err
-}
-
-// configOf reads the digest of an image's configuration, which the search index abbreviates.
-func (x *Index) configOf(ctx context.Context, repository string, d digest.Digest) (digest.Digest, error) {
-	ctx, release := store.AsWorker(ctx)
-	defer release()
-	m, err := x.images.ManifestEvenIfDeleted(ctx, repository, d)
-	if err != nil {
-		return "", err
-	}
-	return m.Document().Config.Digest, nil
 }
 
 func (in *inventory) describe(m *manifest, parents map[digest.Digest][]*manifest) UsedImage {
@@ -201,7 +168,7 @@ func (in *inventory) describe(m *manifest, parents map[digest.Digest][]*manifest
 		image.Tags = append(image.Tags, index.tagNames()...)
 		image.Indexes = append(image.Indexes, ListingIndex{Digest: index.digest, Tags: index.tagNames(), Platforms: index.platforms(), Deleted: in.isDeleted[index.digest]})
 	}
-	image.Tags = sortedSet(image.Tags)
+	image.Tags = distinct.Sorted(image.Tags)
 	return image
 }
 
