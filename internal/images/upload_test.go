@@ -1,3 +1,0 @@
-package images_test
-
-import ()
