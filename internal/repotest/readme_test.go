@@ -27,7 +27,7 @@ func TestReadmeAgreesWithMeasuredThroughput(t *testing.T) {
 	_, reference, _ := strings.Cut(filetest.Read(t, "../../docs/reference/performance.md"), "\n## Throughput\n")
 	const single, cluster, distribution, zot = 0, 1, 3, 4 // the columns in the reference
 	workloads := []string{
-		"push 128 MiB, MiB/s", "pull 128 MiB, MiB/s",
+		"push 128 MiB, MiB/s", "first pull of 128 MiB, MiB/s", "repeated pull of 128 MiB, MiB/s",
 		"pushes of small images per second, 8 clients", "pulls of small images per second, 8 clients",
 	}
 	measured := func(workload string, column int) float64 {
@@ -35,7 +35,7 @@ func TestReadmeAgreesWithMeasuredThroughput(t *testing.T) {
 		require.NoError(t, err)
 		return value
 	}
-	for server, column := range map[string]int{"single server": single, "cluster of three": cluster, "zot 2.1.23": zot} {
+	for server, column := range map[string]int{"single server": single, "cluster of three": cluster, "zot 2.1.24": zot} {
 		var want []string
 		for _, workload := range workloads {
 			want = append(want, fmt.Sprintf("%.1f×", measured(workload, column)/measured(workload, distribution)))
