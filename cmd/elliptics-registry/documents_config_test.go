@@ -38,6 +38,7 @@ var examplePlaces = map[string]string{
 	"immutable":                      "policy: {%s}",
 	"namespaces":                     "policy: {teams: {prefix: teams, %s}}",
 	"embedded stalereads":            "storage: {elliptics: {%s}}",
+	"maintenance":                    "storage: {elliptics: {embedded: data}, %s}",
 	"secret":                         "storage: {elliptics: {cluster: [reg1, reg2, reg3], %s}}",
 	"pull":                           "policy: {access: [{name: example, repositories: [a], %s}]}",
 	"audit":                          "policy: {access: [{name: example, %s}]}",
