@@ -32,6 +32,7 @@ func TestCreateWaitsForTheCluster(t *testing.T) {
 // If no majority of the groups is reachable, creating the driver waits until a majority is
 // reachable.
 func TestCreateWaitsForAMajority(t *testing.T) {
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	ctx := context.Background()
 	c := ellipticstest.Start(t, 1, 2, 3)

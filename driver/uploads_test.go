@@ -210,6 +210,7 @@ func TestPollsDoNotDisturb(t *testing.T) {
 
 // The registry stores the hash state while the writer is still flushing its data.
 func TestHashStateOfAWriterThatCloses(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	d := open(t, c, nil)

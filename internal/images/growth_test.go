@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // readMeter counts the reads of a store.
@@ -37,6 +38,7 @@ func (m *readMeter) Read(ctx context.Context, group uint32, key string, offset, 
 // Pushes, refusals, and reports of the usage read no more under a quota with ten times as many
 // images, even if other lists keep displacing each other from the cache.
 func TestQuotaCostDoesNotGrow(t *testing.T) {
+	longtest.Skip(t)
 	bytesRead := func(stored int) (bytes int64) {
 		synctest.Test(t, func(t *testing.T) {
 			meter := &readMeter{Store: imagestest.NewMemStore(1)}

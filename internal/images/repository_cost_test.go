@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // operationCounter counts the reads and writes of a store.
@@ -48,6 +49,7 @@ func (c *operationCounter) of(f func()) operations {
 // Each further build adds a bounded number of operations to the removal and to the undelete of its
 // repository, whatever it shares with the other builds. If they get cheaper, lower the bounds.
 func TestCostOfWholeRepository(t *testing.T) {
+	longtest.Skip(t)
 	const few, many = 4, 48
 	// Each of a removal's concurrent deletions may find the repository empty, and then unlist it.
 	slack := operations{reads: 128, writes: 32}

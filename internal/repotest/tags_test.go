@@ -51,6 +51,7 @@ func TestTaggedTestsAreListed(t *testing.T) {
 
 // The README's command tests every package of the program that has tests.
 func TestTagLeavesQuickTestsInTheProgram(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const tested = `{{if and .Module .Module.Main (or .TestGoFiles .XTestGoFiles)}}{{.ImportPath}}{{end}}`
 	all := goList(t, "-tags=full", "-deps", "-f", tested, "./cmd/elliptics-registry")

@@ -113,6 +113,7 @@ func (r *running) requireReady(status int, body string) {
 // TestReadyAndMetrics checks health and metrics in four states: healthy, one group down, a majority
 // down, and all disks full.
 func TestReadyAndMetrics(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
 	r := configFile{metrics: true, elliptics: onCluster(c, 1, 2, 3)}.start(t)

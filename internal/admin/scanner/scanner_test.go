@@ -163,6 +163,7 @@ func TestToolIgnoresTheWorkingDirectory(t *testing.T) {
 }
 
 func TestOnlyPackagesOfGrypesListCount(t *testing.T) {
+	longtest.Skip(t)
 	file := `{"type":"file","name":"` + strings.Repeat("f", 1<<20) + `"},`
 	list := filepath.Join(t.TempDir(), "list.json")
 	require.NoError(t, os.WriteFile(list, []byte(`{"bomFormat":"CycloneDX","specVersion":"1.6","components":[`+strings.Repeat(file, sbom.MaxBytes>>20)+

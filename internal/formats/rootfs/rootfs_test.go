@@ -20,6 +20,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
@@ -204,6 +205,7 @@ func (m *model) describe() map[string]description {
 }
 
 func TestModel(t *testing.T) {
+	longtest.SkipConcurrent(t)
 	seedtest.Run(t, "seed", 0, 150, func(t *testing.T, seed uint64) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		m := &model{names: make(map[string]modelName)}

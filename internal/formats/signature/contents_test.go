@@ -8,10 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // The public contents of a source's files verify the same signatures on another machine.
 func TestPublicContentsSuffice(t *testing.T) {
+	longtest.Skip(t)
 	for _, c := range signaturetest.Cases() {
 		if c.Problem != "" || c.WrongTarget {
 			continue

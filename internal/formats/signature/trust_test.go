@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 const (
@@ -54,6 +55,7 @@ func verifyCase(s *TrustStore, format signaturetest.Format, signed signaturetest
 
 // The end-to-end tests check the same verdicts with cosign and notation.
 func TestVerdicts(t *testing.T) {
+	longtest.Skip(t)
 	for _, c := range signaturetest.Cases() {
 		if c.WrongTarget {
 			continue // The caller compares the target.

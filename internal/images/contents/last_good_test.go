@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // site is a registry whose snapshot has an index with an immutable tag, and a tagged image.
@@ -76,6 +77,7 @@ func manifestRecord(d digest.Digest) string { return format.RecordKey(db.Manifes
 func tagRecord(name string) string          { return format.RecordKey(db.TagKey("app", name)) }
 
 func TestDamagedItemsKeepTheirLines(t *testing.T) {
+	longtest.Skip(t)
 	for subset := 1; subset < 1<<5; subset++ {
 		s := newSite(t)
 		want, needed := s.snapshot, s.needed

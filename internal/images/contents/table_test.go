@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // A read-only source may have no ID yet, so that Owner.Via contains an empty ID.
@@ -84,6 +85,7 @@ func allLines(t testing.TB, c *Table) string {
 }
 
 func TestUpdatedTableEqualsAFreshOne(t *testing.T) {
+	longtest.Skip(t)
 	ctx := t.Context()
 	s, _ := openNode(t)
 	r := rand.New(rand.NewPCG(1, 1))
@@ -141,6 +143,7 @@ func TestPullChangesOnePart(t *testing.T) {
 }
 
 func TestScanReadsInBatches(t *testing.T) {
+	longtest.Skip(t)
 	s, counter := openNode(t)
 	const n = batchSize + 10
 	for i := range uint64(n) {

@@ -9,11 +9,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // Enough images are deleted for concurrent removals. Each blob is in two repositories, and is
 // removed and counted once, unless one of them keeps it.
 func TestConcurrentRemovalsOfSharedBlobs(t *testing.T) {
+	longtest.Skip(t)
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	var kept []*db.Manifest
 	for seed := range uint64(40) {

@@ -12,11 +12,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 // areNeeded may skip a review only if the review would change nothing. The test checks this for
 // every kind of object, at every stage of the object's life.
 func TestNeededAtOnce(t *testing.T) {
+	longtest.Skip(t)
 	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
 		a.DB().Options().Validation = db.Validation{Platforms: "list", List: []db.Platform{{OS: "linux", Architecture: "amd64"}}}

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/scanwait"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/plantedtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
@@ -28,6 +29,7 @@ import (
 // Each pull gets the true verdict of its image, and ends at the first of these moments: the scan,
 // the deadline, the client's departure, or a shutdown. The scanner uses another machine.
 func TestGateModelOfHeldPulls(t *testing.T) {
+	longtest.Skip(t)
 	seedtest.Run(t, "seed ", 0, 6, func(t *testing.T, seed uint64) {
 		synctest.Test(t, func(t *testing.T) {
 			w := &holdWorld{gated: newGatedBy(t, "upstream.example/**"), random: rand.New(rand.NewPCG(seed, 1)), outcomes: map[digest.Digest]int{}}

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
@@ -119,6 +120,7 @@ func TestRefusedImageIsALossWhileItIsRestorable(t *testing.T) {
 }
 
 func TestLossesAreBounded(t *testing.T) {
+	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		o, s := virtualMirror(t, "upstream.example")
 		d, _ := o.image(t, "app:1", []byte("1"))

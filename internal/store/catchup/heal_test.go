@@ -76,6 +76,7 @@ func TestReportedDamageIsHealedAlthoughTheListingsAgree(t *testing.T) {
 }
 
 func TestColdDataIsHealedWithin28Days(t *testing.T) {
+	longtest.Skip(t)
 	for _, verifies := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			groups, records := coldStore(t)

@@ -9,6 +9,7 @@ import (
 	"github.com/anishathalye/porcupine"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
@@ -130,6 +131,7 @@ func run(t *testing.T, seed uint64, plant string) (*world, string) {
 // Each key is a linearizable register despite crashes, partitions, failing disks, and membership
 // changes.
 func TestSimulation(t *testing.T) {
+	longtest.SkipConcurrent(t)
 	racetest.SkipSequential(t)
 	total := map[string]int{}
 	for seed := range seedtest.Range(t, 0, 40) {

@@ -20,6 +20,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
 )
 
@@ -150,6 +151,7 @@ func TestConsensus(t *testing.T) {
 // Members that hang, are unreachable, or have a different secret do not delay messages to a healthy
 // member.
 func TestFailedMembersCauseNoDelay(t *testing.T) {
+	longtest.SkipConcurrent(t)
 	t.Parallel()
 	secret := NewSecret()
 	received := make(chan uint64, 10000)
