@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/racetest"
@@ -84,4 +85,45 @@ func TestKilledPushLeavesNothing(t *testing.T) {
 			}
 		})
 	}
+}
+
+// unlisting loses the writes to the list of manifests of the repository "r".
+type unlisting struct{ *imagestest.MemStore }
+
+func (u unlisting) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
+	if key == db.ManifestsList("r") {
+		return errKilled
+	}
+	return u.MemStore.Write(ctx, group, key, w)
+}
+
+// A killed push can store an index without listing it. Such an index still keeps its children.
+func TestRemovalOfRepositoryTakesUnlistedIndexes(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	manifests := []*db.Manifest{imagestest.PutImage(t, a.Store, "r", 1, "v1")}
+	killed := a.Another(unlisting{a.Groups})
+	for range 2 { // The second index lists the first.
+		content := imagestest.Index(t, imagestest.PointTo(manifests[len(manifests)-1]))
+		_, err := killed.PutManifest(t.Context(), "r", images.PutManifest{Content: content})
+		require.Error(t, err)
+		index, err := a.Manifest(t.Context(), "r", digest.FromBytes(content))
+		require.NoError(t, err)
+		manifests = append(manifests, index)
+	}
+	a.Mu.Lock()
+	a.Now = a.Now.Add(2 * db.PendingUseTimeout) // The pins of the pushes expire.
+	a.Mu.Unlock()
+
+	for _, isDryRun := range []bool{true, false} {
+		removed, err := a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r", DryRun: isDryRun})
+		require.NoError(t, err)
+		require.Equal(t, len(manifests), removed.Manifests)
+	}
+	for _, m := range manifests {
+		_, err := a.Manifest(t.Context(), "r", m.Digest)
+		require.ErrorIs(t, err, images.ErrManifestUnknown)
+	}
+	restored, err := a.Undelete(t.Context(), images.Undelete{Repository: "r"})
+	require.NoError(t, err)
+	require.Len(t, restored.Manifests, len(manifests))
 }

@@ -190,15 +190,42 @@ func (r *remover) run(ctx context.Context) error {
 		case used == nil:
 			return r.removeLeftoverTags(ctx)
 		case r.result.Manifests == before:
-			return used
+			if err := r.removeUser(ctx, used); err != nil {
+				return err
+			}
 		}
 	}
 }
 
+// removeUser deletes the index that keeps a manifest, because a push that was interrupted may have
+// stored that index without listing it. It returns used unless the index predates the removal.
+func (r *remover) removeUser(ctx context.Context, used *InUseError) error {
+	d := digest.Digest(used.User)
+	if used.Pending || CheckDigest(d) != nil {
+		return used
+	}
+	rec, err := r.records.Read(ctx, db.ManifestKey(r.Repository, d))
+	if err != nil {
+		return err
+	}
+	if !db.Visible(rec) || rec.Timestamp >= r.startedAt {
+		return used
+	}
+	name := db.PackDigest(d)
+	if err := r.records.Append(ctx, r.removal.ManifestsList(r.Repository), format.Add(name, r.startedAt)); err != nil {
+		return err
+	}
+	err = r.removeManifest(ctx, format.Add(name, rec.Timestamp), false)
+	if outer, ok := errors.AsType[*InUseError](err); ok {
+		return r.removeUser(ctx, outer)
+	}
+	return err
+}
+
 // removeManifests deletes the manifests that were pushed before the removal began. If indexes is
 // true, it deletes only indexes. If a manifest is still in use, for example by an index,
-// removeManifests skips it, and returns an *InUseError as its first result.
-func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error, err error) {
+// removeManifests skips it, and returns that refusal as its first result.
+func (r *remover) removeManifests(ctx context.Context, indexes bool) (used *InUseError, err error) {
 	after := ""
 	for {
 		list, err := r.records.List(ctx, db.ManifestsList(r.Repository))
@@ -219,9 +246,9 @@ func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error
 		for _, e := range page {
 			g.Go(func() error {
 				err := r.removeManifest(gctx, e, indexes)
-				if _, ok := errors.AsType[*InUseError](err); ok {
+				if refusal, ok := errors.AsType[*InUseError](err); ok {
 					r.mu.Lock()
-					used = err
+					used = refusal
 					r.mu.Unlock()
 					return nil
 				}
