@@ -57,7 +57,7 @@ func (s *Store) Overview(ctx context.Context, repository string) (o Overview, er
 	if tags.Len()+manifests.Len() == 0 {
 		return o, fmt.Errorf("%s: %w", repository, ErrNameUnknown)
 	}
-	pulled, err := s.records.List(ctx, db.PulledList(repository))
+	pulled, err := s.PullTimes(ctx, repository)
 	if err != nil {
 		return o, err
 	}
@@ -81,16 +81,7 @@ func (s *Store) Overview(ctx context.Context, repository string) (o Overview, er
 	if pushed := s.lastManifestPush(ctx, repository, manifests, isNewestRestored); pushed.After(o.Pushed) {
 		o.Pushed = pushed
 	}
-	var last format.Timestamp
-	for e := range pulled.All() {
-		last = max(last, e.Timestamp)
-	}
-	if last != 0 {
-		o.Pulled = last.Time()
-	}
-	if s.hasUnstoredPulls(repository) {
-		o.Pulled = s.opt.Now()
-	}
+	o.Pulled = pulled.ofRepository()
 	return o, nil
 }
 

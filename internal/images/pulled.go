@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -114,31 +112,14 @@ func (s *Store) StorePulls(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// PulledSince returns the manifests of a repository that were pulled after a time, each with the
-// time of its last pull. A returned time may be up to db.PulledPrecision too early. Some of the
-// manifests may have been deleted since.
-func (s *Store) PulledSince(ctx context.Context, repository string, since time.Time) (map[digest.Digest]time.Time, error) {
-	// Read the in-memory buffer first, and the stored list second. A concurrent StorePulls moves
-	// pulls from the buffer to the list, so the opposite order could miss a pull in both places.
+// unstoredPulls returns the manifests of a repository whose pulls may not be in the storage yet.
+func (s *Store) unstoredPulls(repository string) map[digest.Digest]bool {
 	s.pulls.mu.Lock()
-	unstored := slices.Collect(maps.Keys(s.pulls.waiting[repository]))
-	unstored = slices.AppendSeq(unstored, maps.Keys(s.pulls.writing[repository]))
-	s.pulls.mu.Unlock()
-	list, err := s.records.List(ctx, db.PulledList(repository))
-	if err != nil {
-		return nil, err
-	}
-	pulled := make(map[digest.Digest]time.Time)
-	for e := range list.All() {
-		if d, err := db.UnpackDigest(e.Name); err == nil && e.Timestamp.Time().Add(db.PulledPrecision).After(since) {
-			pulled[d] = e.Timestamp.Time()
-		}
-	}
-	now := s.opt.Now()
-	for _, d := range unstored {
-		pulled[d] = now
-	}
-	return pulled, nil
+	defer s.pulls.mu.Unlock()
+	unstored := make(map[digest.Digest]bool)
+	maps.Copy(unstored, s.pulls.waiting[repository])
+	maps.Copy(unstored, s.pulls.writing[repository])
+	return unstored
 }
 
 // hasUnstoredPulls reports whether a repository has pulls that may not be in the storage yet.
@@ -186,69 +167,3 @@ func (s *Store) storePullsOf(ctx context.Context, repository string, digests map
 }
 
 func day(t time.Time) int64 { return t.Unix() / (24 * 3600) }
-
-// LastPull returns the time of the last pull of a manifest, or zero if none was recorded. The
-// result may be up to db.PulledPrecision too early. If the manifest is an index, a pull of one of
-// its children counts as a pull of the index.
-func (s *Store) LastPull(ctx context.Context, repository string, d digest.Digest) (time.Time, error) {
-	pulled, err := s.records.List(ctx, db.PulledList(repository))
-	if err != nil {
-		return time.Time{}, err
-	}
-	return s.LastPullIn(ctx, pulled, repository, d)
-}
-
-// PullTimes returns a function that looks up the last pull of any of the given manifests, without
-// I/O. Unlike LastPull, it leaves it to the caller to name the children of an index.
-func (s *Store) PullTimes(ctx context.Context, repository string) (func(...digest.Digest) time.Time, error) {
-	pulled, err := s.records.List(ctx, db.PulledList(repository))
-	if err != nil {
-		return nil, err
-	}
-	return func(manifests ...digest.Digest) (last time.Time) {
-		for _, d := range manifests {
-			if s.hasUnstoredPull(repository, d) {
-				return s.opt.Now()
-			}
-			if e, ok := pulled.Get(db.PackDigest(d)); ok && !e.Dropped() && e.Timestamp.Time().After(last) {
-				last = e.Timestamp.Time()
-			}
-		}
-		return last
-	}, nil
-}
-
-// LastPullIn is like LastPull, for a caller that has already read the repository's db.PulledList.
-func (s *Store) LastPullIn(ctx context.Context, pulled *store.List, repository string, top digest.Digest) (last time.Time, err error) {
-	if pulled.Empty() && !s.hasUnstoredPulls(repository) {
-		return last, nil
-	}
-	seen := map[digest.Digest]bool{top: true}
-	for queue := []digest.Digest{top}; len(queue) > 0; queue = queue[1:] {
-		d := queue[0]
-		if s.hasUnstoredPull(repository, d) {
-			return s.opt.Now(), nil
-		}
-		if e, ok := pulled.Get(db.PackDigest(d)); ok && !e.Dropped() && e.Timestamp.Time().After(last) {
-			last = e.Timestamp.Time()
-		}
-		rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
-		if err != nil {
-			return last, err
-		}
-		if !db.Visible(rec) {
-			continue
-		}
-		doc, err := s.db.Document(ctx, d, rec)
-		if err != nil {
-			return last, err
-		}
-		for _, child := range doc.Manifests {
-			if !seen[child.Digest] {
-				seen[child.Digest] = true
-				queue = append(queue, child.Digest)
-			}
-		}
-	}
-	return last, nil
-}

@@ -198,7 +198,7 @@ type retainer struct {
 	owner      images.Owner
 	promoted   time.Time // zero unless the repository is promoted
 	tagList    *store.List
-	pulled     *store.List
+	pulled     *images.PullTimes
 	tags       map[string]*candidate // the candidates, by tag name
 	running    running.Guard
 	vanished   map[images.ImageRef]bool // the result of vanishedImages
@@ -225,7 +225,7 @@ func (r *retainer) evaluate(ctx context.Context) (expired []Expired, err error) 
 	if err := r.readOwner(ctx); err != nil {
 		return nil, err
 	}
-	if r.pulled, err = r.records.List(ctx, db.PulledList(r.repository)); err != nil {
+	if r.pulled, err = r.images.PullTimes(ctx, r.repository); err != nil {
 		return nil, err
 	}
 	if r.tagList, err = r.records.List(ctx, db.TagsList(r.repository)); err != nil {
@@ -462,7 +462,7 @@ func (r *retainer) lastPull(ctx context.Context, d digest.Digest) (time.Time, er
 		// manifest was pulled just now.
 		return r.now, nil
 	}
-	last, err := r.images.LastPullIn(ctx, r.pulled, r.repository, d)
+	last, err := r.pulled.OfImage(ctx, d)
 	if err != nil {
 		return time.Time{}, err
 	}

@@ -211,6 +211,26 @@ func TestRetentionSparesConcurrentPush(t *testing.T) {
 	}
 }
 
+// A pull that precedes the review of its repository counts, even if it is stored during the review.
+func TestRetentionSparesPullThatIsStoredMeanwhile(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	a.SetRules(retentionRule(policy.Retention{Pushed: imagestest.Day, Untagged: imagestest.Day}))
+	imagestest.PutImage(t, a.Store, "first", 1, "old")
+	imagestest.PutImage(t, a.Store, "second", 2, "old")
+	pulled := imagestest.PutImage(t, a.Store, "second", 3)
+	a.Advance(3 * imagestest.Day)
+	var deleted []string
+	require.NoError(t, gc.New(a.Store, gc.Options{}).ApplyRetention(t.Context(), false, func(e gc.Expired) {
+		deleted = append(deleted, e.Repository+":"+e.Tag)
+		if e.Repository == "first" {
+			a.Pulled("second", pulled.Digest)
+		} else {
+			require.NoError(t, a.StorePulls(t.Context()))
+		}
+	}))
+	require.Equal(t, []string{"first:old", "second:old"}, deleted)
+}
+
 func TestFailedPushDoesNotCountAsNewest(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	a.SetRules(retentionRule(policy.Retention{Newest: 1}))

@@ -139,6 +139,6 @@ func (m *Mirror) isUnusedAttestation(ctx context.Context, repository string, e i
 	if e.attests == "" {
 		return false
 	}
-	lastPull, err := m.PullTimes(ctx, m.cache.name(repository))
-	return err == nil && lastPull(e.digest).IsZero()
+	pullTimes, err := m.PullTimes(ctx, m.cache.name(repository))
+	return err == nil && pullTimes.Of(e.digest).IsZero()
 }

@@ -269,7 +269,7 @@ func (h *Handler) tagLines(ctx context.Context, viewer *access.Viewer, repositor
 	if err != nil {
 		return nil, err
 	}
-	lastPull, err := h.opt.Images.PullTimes(ctx, repository)
+	pullTimes, err := h.opt.Images.PullTimes(ctx, repository)
 	if err != nil {
 		return nil, err
 	}
@@ -296,7 +296,7 @@ func (h *Handler) tagLines(ctx context.Context, viewer *access.Viewer, repositor
 			lines[i] = TagLine{
 				Tag: tag.Name, Digest: tag.Digest, Kind: a.Kind, Platforms: a.Platforms, Bytes: a.Bytes, Set: tag.Set, By: tag.By,
 				Pushed: entry.Set, PushedBy: tag.Pusher(), Immutable: h.opt.Images.Immutable(repository, tag.Name),
-				Partial: a.Partial, Pulled: lastPull(a.Manifests...), role: a.Role,
+				Partial: a.Partial, Pulled: pullTimes.Of(a.Manifests...), role: a.Role,
 			}
 			lines[i].Assessment, err = assessor.assess(ctx, imageRef{repository, tag.Name, tag.Digest}, signatures[tag.Digest] != "")
 			if errors.Is(err, images.ErrManifestUnknown) {

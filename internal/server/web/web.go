@@ -69,7 +69,7 @@ type Images interface {
 	Immutable(repository, tag string) bool
 	LastPush(ctx context.Context, repository string, t *db.Tag) (time.Time, error)
 	LastPull(ctx context.Context, repository string, d digest.Digest) (time.Time, error)
-	PullTimes(ctx context.Context, repository string) (func(...digest.Digest) time.Time, error)
+	PullTimes(ctx context.Context, repository string) (*images.PullTimes, error)
 	EachTag(ctx context.Context, repository string, names []string, f func(*db.Tag)) error
 	History(ctx context.Context, repository, tag string) ([]images.TagVersion, error)
 	Listed(ctx context.Context) (func(repository string) bool, error)

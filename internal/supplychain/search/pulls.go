@@ -6,18 +6,19 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
 // lastPulls returns a function that finds Hit.Pulled for one of the hits, and is safe for
 // concurrent use. It reads the pulls of each repository once.
 func (x *Index) lastPulls(ctx context.Context, hits []found) func(found) (time.Time, error) {
-	type pullTimes = func(...digest.Digest) time.Time
-	readers := make(map[*repository]func() (pullTimes, error))
+	readers := make(map[*repository]func() (*images.PullTimes, error))
 	for _, f := range hits {
-		readers[f.repository] = sync.OnceValues(func() (pullTimes, error) { return x.images.PullTimes(ctx, f.repository.name) })
+		readers[f.repository] = sync.OnceValues(func() (*images.PullTimes, error) { return x.images.PullTimes(ctx, f.repository.name) })
 	}
 	return func(f found) (time.Time, error) {
-		lastOf, err := readers[f.repository]()
+		times, err := readers[f.repository]()
 		if err != nil {
 			return time.Time{}, err
 		}
@@ -29,6 +30,6 @@ func (x *Index) lastPulls(ctx context.Context, hits []found) func(found) (time.T
 		for _, index := range f.manifest.parents {
 			forms = append(forms, index.digest)
 		}
-		return lastOf(forms...).UTC(), nil
+		return times.Of(forms...).UTC(), nil
 	}
 }
