@@ -112,11 +112,20 @@ func (s *releaseStore) request(t *testing.T, p *process, user, line string) regi
 // awaitBackgroundWork waits for the results that a registry computes after its start. Until then,
 // some pages have other fields.
 func (s *releaseStore) awaitBackgroundWork(t *testing.T, p *process, user string) {
-	for path, done := range map[string]string{"/ui/search?q=app": `"pending_repositories": 0`, "/ui/space": `"read"`, "/ui/cluster": `"last_success"`} {
+	for _, page := range []struct {
+		path, field string
+		isFinal     bool // the field marks the final result, instead of a provisional one
+	}{
+		{"/ui/", `"incomplete"`, false},
+		{"/ui/search?q=app", `"pending_repositories": 0`, true},
+		{"/ui/image/shop/app:latest", `"base_pending"`, false},
+		{"/ui/space", `"read"`, true},
+		{"/ui/cluster", `"last_success"`, true},
+	} {
 		require.Eventually(t, func() bool {
-			response := s.request(t, p, user, "GET "+path)
-			return response.StatusCode != http.StatusOK || !json.Valid(response.Content) || strings.Contains(response.Text(), done)
-		}, startTimeout, 50*time.Millisecond, path)
+			response := s.request(t, p, user, "GET "+page.path)
+			return response.StatusCode != http.StatusOK || !json.Valid(response.Content) || strings.Contains(response.Text(), page.field) == page.isFinal
+		}, startTimeout, 50*time.Millisecond, page.path)
 	}
 }
 
@@ -135,16 +144,19 @@ func compareStores(t *testing.T, earlier release) observer {
 		} {
 			b.addPermissions(t, c.name, r, s.copyWith(t, c.config), c.users...)
 			for _, user := range c.users {
-				p := r.serve(t, s.copyWith(t, c.config))
-				s.awaitBackgroundWork(t, p, user)
-				for _, line := range inputLines(t, "requests.txt") {
-					name := fmt.Sprintf("%s: %s: %s", c.name, user, line)
-					response := s.request(t, p, user, line)
-					mediaType, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
-					b[name] = strings.TrimSpace(fmt.Sprint(response.StatusCode, " ", mediaType))
-					b.addFields(name, response.Content)
-				}
-				p.stop()
+				// A subtest removes its copy, in which the registry reserves half a gigabyte.
+				t.Run(c.name+" "+user, func(t *testing.T) {
+					p := r.serve(t, s.copyWith(t, c.config))
+					s.awaitBackgroundWork(t, p, user)
+					for _, line := range inputLines(t, "requests.txt") {
+						name := fmt.Sprintf("%s: %s: %s", c.name, user, line)
+						response := s.request(t, p, user, line)
+						mediaType, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
+						b[name] = strings.TrimSpace(fmt.Sprint(response.StatusCode, " ", mediaType))
+						b.addFields(name, response.Content)
+					}
+					p.stop()
+				})
 			}
 		}
 		require.Equal(t, "200 "+manifestType, b["rules: robot:ci: GET /v2/shop/app/manifests/v1"])
