@@ -93,7 +93,7 @@ func (r release) secret(t *testing.T, name, key string) string {
 
 // settings writes the files that the pod mounts, and loads its configuration.
 func (r release) settings(t *testing.T) *config.Settings {
-	dir := t.TempDir()
+	dir, volume := t.TempDir(), t.TempDir()
 	for _, v := range r["StatefulSet/registry"].Spec.Template.Spec.Volumes {
 		for _, source := range v.Projected.Sources {
 			for _, item := range source.Secret.Items {
@@ -104,13 +104,15 @@ func (r release) settings(t *testing.T) *config.Settings {
 	signed := signaturetest.Cases()[0].Sign(t, registrytest.Config("{}").Descriptor)
 	text := strings.NewReplacer(
 		configDir, dir+"/",
-		dataDir, t.TempDir(),
+		dataDir, volume,
+		"./registry-data", volume, // The volume is the container's working directory.
 		extraDir+"cosign.pub", signaturetest.NewSigner(t).KeyFile,
 		extraDir+"company-ca.pem", signed.CA,
 		extraDir+"tsa.pem", signed.TSA,
 		extraDir+"trusted_root.json", signed.TrustedRoot,
 	).Replace(r["ConfigMap/registry"].Data["config.yml"])
 	settings := servertest.Load(t, filetest.Write(t, filepath.Join(dir, "config.yml"), text))
+	require.Equal(t, volume, settings.Storage.Embedded, "the images must be on the pod's volume")
 	settings.Config.Log.AccessLog.Disabled = true
 	useLoopback(t, settings.Config)
 	return settings
