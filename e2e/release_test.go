@@ -24,7 +24,7 @@ import (
 
 // previousRelease is the commit whose behavior the working tree must keep. After a release, change
 // it, and empty differencesFile.
-const previousRelease = "04080636"
+const previousRelease = "1764a646"
 
 // differencesFile lists the intended differences from previousRelease, with their reasons.
 const differencesFile = "testdata/release/differences.txt"

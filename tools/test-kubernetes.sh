@@ -12,7 +12,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 export CGO_ENABLED=0
 go=${GO:-go}
-old=04080636 # the version from which the upgrade is tested
+old=1764a646 # the version from which the upgrade is tested
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
