@@ -18,7 +18,7 @@ import (
 
 // bucketConfig makes a registry back up to the bucket that the archive holds in the directory
 // "bucket".
-const bucketConfig = `bucket: {url: "s3://images/production", endpoint: "` + absentBucket + `", region: us-east-1, credentials: credentials, local: 16MiB}
+const bucketConfig = `bucket: {url: "s3://images/production", endpoint: "` + absentBucket + `", region: us-east-1, credentials: credentials, setup: fixture, local: 16MiB}
 `
 
 const (
@@ -104,7 +104,8 @@ func (w *writer) pushEvictable() {
 	}
 }
 
-// purge purges one image from the registry and the bucket, and another one only from the registry.
+// purge purges one image from the registry and the bucket. It purges another one, and an index with
+// its platform, only from the registry.
 func (w *writer) purge(program, dir string, b *bucketServer) {
 	w.image("library/leak", "harmless", "harmless")
 	kept := len(w.found.Answers)
@@ -117,9 +118,14 @@ func (w *writer) purge(program, dir string, b *bucketServer) {
 
 	second := w.image("library/leak", "second", "the second leak")
 	w.answer("/v2/library/leak/manifests/second", true)
+	part := w.image("library/leak", "", "the leak of a platform")
+	part.Platform = &platform{"amd64", "linux"}
+	index := w.manifest("library/leak", "index", manifest{Version: 2, Type: typeIndex, Manifests: []descriptor{part}})
 	w.found.Backup = &Backup{Earlier: syncBucket(program, dir).Snapshot}
 	w.found.Backup.Purged = w.takeAnswers(kept)
-	output(program, dir, "purge", "--config", "registry.yml", "--yes", "library/leak@"+second.Digest)
+	for _, leak := range []descriptor{second, index} {
+		output(program, dir, "purge", "--config", "registry.yml", "--yes", "library/leak@"+leak.Digest)
+	}
 	w.must(http.StatusNotFound, http.MethodGet, "/v2/library/leak/manifests/second", "", nil)
 }
 

@@ -31,6 +31,7 @@ type FollowCounts struct {
 // source is the running registry that the archived registry follows.
 type source struct {
 	writer
+	dir  string
 	stop func()
 }
 
@@ -39,8 +40,9 @@ func startSource(program, dir string) *source {
 	dir = filepath.Join(dir, "source")
 	check(os.Mkdir(dir, 0o700))
 	configure(dir, configFirst)
-	s := new(source)
+	s := &source{dir: dir}
 	s.stop = s.start(program, dir)
+	s.image("shop/app", "copied", "followed") // for the follower's first copy
 	return s
 }
 
@@ -52,7 +54,9 @@ func (s *source) connect(config string) string {
 // follow changes the source until the registry in dir has a copied, a moved, a deleted, and a
 // paused tag, and a promoted repository.
 func (w *writer) follow(program, dir string, s *source) {
-	for _, tag := range []string{"copied", "moved", "deleted", "paused"} {
+	w.awaitStatus("/v2/hq/shop/app/manifests/copied", http.StatusOK)
+	w.found.Unreported = "copied"
+	for _, tag := range []string{"moved", "deleted", "paused"} {
 		s.image("shop/app", tag, "followed")
 	}
 	w.awaitTag("hq/shop/promoted", "1.0", s.image("shop/promoted", "1.0", "promoted").Digest)

@@ -17,8 +17,8 @@ func writeGroup(program, dir string) Contents {
 	upstream, stopUpstream := mirrored(program)
 	defer stopUpstream()
 	addresses := freeAddresses(2)
-	defer startNode(program, filepath.Join(dir, "node1"), addresses[0], 0x00)()
-	defer startNode(program, filepath.Join(dir, "node2"), addresses[1], 0x80)()
+	defer startNode(program, filepath.Join(dir, "node1"), addresses[0], 1, 0x00)()
+	defer startNode(program, filepath.Join(dir, "node2"), addresses[1], 1, 0x80)()
 
 	storage := fmt.Sprintf("nodes: %q, groups: [1], checktimeout: 1", strings.Join(addresses, " "))
 	text := strings.NewReplacer("embedded: data", storage, pullConfig, "", followConfig, "", bucketConfig, "").Replace(config)
@@ -37,11 +37,12 @@ func writeGroup(program, dir string) Contents {
 }
 
 // startNode runs a node until stop is called. position is the first byte of its id on the ring.
-func startNode(program, dir, address string, position byte) (stop func()) {
+func startNode(program, dir, address string, group int, position byte) (stop func()) {
 	id := [64]byte{position}
-	check(os.MkdirAll(filepath.Join(dir, "group-1"), 0o700))
-	check(os.WriteFile(filepath.Join(dir, "group-1", "ids"), id[:], 0o600))
-	cmd := exec.Command(program, "node", "--data", dir, "--listen", address)
+	backend := filepath.Join(dir, fmt.Sprint("group-", group))
+	check(os.MkdirAll(backend, 0o700))
+	check(os.WriteFile(filepath.Join(backend, "ids"), id[:], 0o600))
+	cmd := exec.Command(program, "node", "--data", dir, "--listen", address, "--group", fmt.Sprint(group))
 	cmd.Stderr = os.Stderr
 	check(cmd.Start())
 	awaitListener(address)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net/http"
 	"net/http/cookiejar"
 	"net/http/httptest"
@@ -51,7 +52,7 @@ func backUpSignIn(program string, bucket *bucketServer) string {
 	dir, err := os.MkdirTemp("", "site-")
 	check(err)
 	defer os.RemoveAll(dir)
-	issuer := startIssuer()
+	issuer := startIssuer(func() fields { return fields{"sub": traveler} })
 	defer issuer.Close()
 	address := freeAddresses(1)[0]
 	configure(dir, strings.NewReplacer(
@@ -61,6 +62,13 @@ func backUpSignIn(program string, bucket *bucketServer) string {
 	server := new(writer).launch(program, dir)
 	defer func() { check(server.Process.Kill()) }()
 
+	token := signIn(address)
+	syncBucket(program, dir)
+	return token
+}
+
+// signIn signs in with a browser, and returns the token that the page shows.
+func signIn(address string) string {
 	cookies, err := cookiejar.New(nil)
 	check(err)
 	response, err := (&http.Client{Jar: cookies, Timeout: time.Minute}).Get("http://" + address + "/login/with/company")
@@ -72,12 +80,11 @@ func backUpSignIn(program string, bucket *bucketServer) string {
 	if token == nil {
 		log.Fatalf("the page has no token: %s", page)
 	}
-	syncBucket(program, dir)
 	return string(token)
 }
 
-// startIssuer starts an issuer that signs in every browser as the traveler.
-func startIssuer() *httptest.Server {
+// startIssuer starts an issuer that signs in every browser with the claims of person.
+func startIssuer(person func() fields) *httptest.Server {
 	documents := &oidctest.Server{PublicKeys: []oidctest.PublicKey{{PublicKey: issuerKey().Public(), KeyID: "fixture", Algorithm: oidc.ES256}}}
 	mux := http.NewServeMux()
 	server := httptest.NewServer(mux)
@@ -89,7 +96,9 @@ func startIssuer() *httptest.Server {
 		http.Redirect(w, r, r.FormValue("redirect_uri")+"?"+query.Encode(), http.StatusFound)
 	})
 	mux.HandleFunc("/token", func(w http.ResponseWriter, r *http.Request) {
-		claims, err := json.Marshal(fields{"iss": server.URL, "aud": "registry", "sub": traveler, "nonce": r.FormValue("code"), "exp": time.Now().Add(time.Minute).Unix()})
+		all := fields{"iss": server.URL, "aud": "registry", "nonce": r.FormValue("code"), "exp": time.Now().Add(time.Minute).Unix()}
+		maps.Copy(all, person())
+		claims, err := json.Marshal(all)
 		check(err)
 		w.Header().Set("Content-Type", "application/json")
 		check(json.NewEncoder(w).Encode(fields{"access_token": "unused", "id_token": oidctest.SignIDToken(issuerKey(), "fixture", oidc.ES256, string(claims))}))

@@ -1,11 +1,14 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"io"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"sync"
 	"time"
 )
@@ -46,6 +49,39 @@ func writeQueued(program, dir string) Contents {
 	defer new(writer).start(program, copied)()
 	w.found.Queued = receiver.take(webhooks * waiting)
 	return w.found
+}
+
+// writeInterrupted writes a store whose registry has found its file of webhook events damaged, and
+// was then killed during a push, which has left its intent. It repeats the kill until that happens.
+func writeInterrupted(program, dir string) Contents {
+	receiver := startReceiver()
+	defer receiver.Close()
+	check(os.Setenv("HTTP_PROXY", receiver.URL))
+	configure(dir, queuedConfig)
+	queue := filepath.Join(dir, "data", "webhook-queue")
+	w := new(writer)
+	stop := w.start(program, dir)
+	image := w.image("library/hello", "1.0", "hello")
+	content, _ := w.must(http.StatusOK, http.MethodGet, "/v2/library/hello/manifests/"+image.Digest, "", nil)
+	stop()
+	for range 100 {
+		check(os.WriteFile(queue, []byte("\ndamaged\n"), 0o600))
+		server := w.launch(program, dir)
+		var push sync.WaitGroup
+		push.Go(func() { pushUntilKilled(w.base+"/v2/library/hello/manifests/interrupted", string(content)) })
+		time.Sleep(100 * time.Millisecond)
+		check(server.Process.Kill())
+		_ = server.Wait() // It reports the signal.
+		push.Wait()
+		records, err := os.ReadFile(queue)
+		check(err)
+		count := func(field string) int { return bytes.Count(records, []byte(`"`+field+`":`)) }
+		if count("loss") > 0 && count("opened") > count("closed") {
+			return w.found
+		}
+	}
+	log.Fatal("no kill has left an intent")
+	return Contents{}
 }
 
 // receiver gets the events for hookOrigin as a proxy.

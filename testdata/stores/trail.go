@@ -89,3 +89,22 @@ func (w *writer) recordSearch(repository, day string, records int) {
 	}
 	w.found.Trail = append(w.found.Trail, search)
 }
+
+// recordField waits until a search of today's trail finds records with a field, and records them.
+func (w *writer) recordField(query, field string) {
+	admin := &writer{base: w.base, name: administrator}
+	search := Search{Path: fmt.Sprintf("/ui/audit/download?q=%s&since=%s&until=%[2]s", query, daysAgo(0))}
+	await(func() error {
+		body, _ := admin.must(http.StatusOK, http.MethodGet, search.Path, "", nil)
+		for line := range bytes.Lines(body) {
+			if bytes.Contains(line, []byte(`"`+field+`":`)) {
+				search.Records = append(search.Records, line)
+			}
+		}
+		if len(search.Records) == 0 {
+			return fmt.Errorf("%s found no record with %s: %s", search.Path, field, body)
+		}
+		return nil
+	})
+	w.found.Trail = append(w.found.Trail, search)
+}

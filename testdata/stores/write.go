@@ -83,6 +83,11 @@ type Contents struct {
 	DigestTagged string `json:"digest_tagged,omitempty"`
 	// Queued holds the bodies of the waiting webhook events in their order, by the receiver's URL.
 	Queued map[string][]string `json:"queued,omitempty"`
+	// Unreported is the tag of hq/shop/app that the follower's first copy has hidden from webhooks.
+	Unreported string   `json:"unreported,omitempty"`
+	SignIns    []SignIn `json:"sign_ins,omitempty"`
+	// Condemned is the digest of a blob in library/hello whose deletion a collection has begun.
+	Condemned string `json:"condemned,omitempty"`
 	// Archived is when the archive was written.
 	Archived time.Time `json:"archived"`
 }
@@ -161,6 +166,10 @@ var writers = map[string]func(program, dir string) Contents{
 	"pinned":    writePinned,
 	"queued":    writeQueued,
 	"driver":    writeDriver,
+
+	"interrupted": writeInterrupted,
+	"signins":     writeSignIns,
+	"outdated":    writeOutdated,
 }
 
 func main() {
@@ -270,6 +279,7 @@ func (w *writer) fill(program, dir string, upstream *writer, s *source, b *bucke
 	w.addChatWebhook()
 	w.manageIssuerUsers(program, dir)
 	w.manageBlocks(program, dir)
+	w.followBlocks(program, dir, s)
 	w.pushDigestTag()
 	w.importTag(program, dir)
 	w.pushAndPull()
