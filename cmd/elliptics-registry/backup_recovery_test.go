@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
@@ -205,7 +206,7 @@ func TestRecoveryLoadsAgain(t *testing.T) {
 	case err := <-started:
 		require.Fail(t, "the start ended without reading the catalog", "%v", err)
 	}
-	require.NoError(t, p.Store.DeleteTag(t.Context(), "shop/old", "1.0", "anna"))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), p.Store, "shop/old", "1.0", "anna"))
 	old.Run(0, "bucket sync")
 	resume()
 	require.NoError(t, <-started)

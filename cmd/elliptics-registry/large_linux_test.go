@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
@@ -150,7 +151,7 @@ func TestLargeReview(t *testing.T) {
 		for i := range largeDeleted {
 			m, err := store.Tagged(ctx, "r", tags[i*len(tags)/largeDeleted])
 			require.NoError(t, err)
-			require.NoError(t, store.DeleteManifest(ctx, "r", m.Digest, ""))
+			require.NoError(t, imagestest.DeleteManifest(ctx, store, "r", m.Digest, ""))
 		}
 		reads.Store(0)
 		begun := time.Now()

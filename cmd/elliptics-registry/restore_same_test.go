@@ -241,11 +241,11 @@ func (h *randomHistory) step(repository string, scanning bool) {
 	case n < 12:
 		h.pushed[repository] = append(all, h.Image(repository, "", by, fmt.Sprint("signature ", h.serial), &image))
 	case n < 14:
-		_ = h.Store.DeleteTag(ctx, repository, tag, by)
+		_ = imagestest.DeleteTag(ctx, h.Store, repository, tag, by)
 	case n < 15:
 		_, _ = h.Store.Undelete(ctx, images.Undelete{Repository: repository, Tag: tag, By: by})
 	case n < 16:
-		_ = h.Store.DeleteManifest(ctx, repository, image.Digest, by)
+		_ = imagestest.DeleteManifest(ctx, h.Store, repository, image.Digest, by)
 	case n < 17:
 		_, _ = gc.New(h.Store, gc.Options{}).Purge(ctx, gc.Purge{Repository: repository, Digest: image.Digest, By: images.ByPurge})
 	case n < 19:

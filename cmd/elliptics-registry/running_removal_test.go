@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/problemtest"
 )
@@ -90,7 +91,7 @@ var removalPaths = []removalPath{
 	{
 		name: "withdrawn-upstream", mirrored: true, problem: "running-image-unavailable",
 		remove: func(r *removalTrial) string {
-			require.NoError(r.T, r.upstream.Store.DeleteManifest(r.T.Context(), "library/app", r.digest, ""))
+			require.NoError(r.T, imagestest.DeleteManifest(r.T.Context(), r.upstream.Store, "library/app", r.digest, ""))
 			require.Eventually(r.T, func() bool { return r.pullStatus() == http.StatusNotFound }, time.Minute, 100*time.Millisecond)
 			return ""
 		},

@@ -130,7 +130,7 @@ func (o *original) fill() {
 	for _, i := range kept {
 		put(t, s, i)
 	}
-	require.NoError(t, s.DeleteManifest(t.Context(), deleted.repository, deleted.Digest, "ci"))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s, deleted.repository, deleted.Digest, "ci"))
 	o.endSmallFile(s, 1)
 	revoke()
 	o.endSmallFile(s, 2)

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
@@ -127,7 +128,7 @@ func TestIndexConfirmsOnlyTheCurrentVersion(t *testing.T) {
 	}{
 		"unchanged": {},
 		"deleted": {change: func(s *site, i *images.Store) {
-			require.NoError(s.t, i.DeleteTag(s.t.Context(), "app", "1", "ci"))
+			require.NoError(s.t, imagestest.DeleteTag(s.t.Context(), i, "app", "1", "ci"))
 		}},
 		"moved": {change: func(s *site, i *images.Store) { put(s.t, i, image{"app", "1", registrytest.Image("later")}) }},
 		"manifest deleted": {change: func(s *site, i *images.Store) {

@@ -298,12 +298,12 @@ func (s *simulation) pushAndDelete(n int) {
 	s.learn(present, manifest, tag, listing)
 	if n%3 == 0 {
 		s.learn(deleting, tag, listing)
-		require.NoError(s.t, s.registry.DeleteTag(s.t.Context(), "app", name, ""))
+		require.NoError(s.t, imagestest.DeleteTag(s.t.Context(), s.registry, "app", name, ""))
 		s.learn(deleted, tag, listing)
 		return
 	}
 	s.learn(deleting, manifest, tag, listing)
-	require.NoError(s.t, s.registry.DeleteManifest(s.t.Context(), "app", image.Digest, ""))
+	require.NoError(s.t, imagestest.DeleteManifest(s.t.Context(), s.registry, "app", image.Digest, ""))
 	s.learn(deleted, manifest, tag, listing)
 }
 

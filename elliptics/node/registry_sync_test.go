@@ -110,9 +110,9 @@ func TestSyncsOfRequests(t *testing.T) {
 			took(1, "mount")
 			require.NoError(t, s.DeleteBlob(ctx, "other", layers[0].Digest))
 			took(1, "DELETE of a blob")
-			require.NoError(t, s.DeleteTag(ctx, "app", "v2", ""))
+			require.NoError(t, imagestest.DeleteTag(ctx, s, "app", "v2", ""))
 			took(1, "DELETE of a tag")
-			require.NoError(t, s.DeleteManifest(ctx, "app", image.Digest, ""))
+			require.NoError(t, imagestest.DeleteManifest(ctx, s, "app", image.Digest, ""))
 			took(1, "DELETE of a manifest")
 			imagestest.PutBlob(t, s, "app", []byte("small"))
 			took(1, "blob in one request")
@@ -138,9 +138,9 @@ func TestFailedSyncFailsEveryRequest(t *testing.T) {
 			func() error {
 				return errorOf(s.PutManifest(ctx, "app", images.PutManifest{Content: second.Content, Tags: []string{"latest", "new"}}))
 			},
-			func() error { return s.DeleteManifest(ctx, "app", third.Digest, "") },
-			func() error { return s.DeleteTag(ctx, "app", "v1", "") },
-			func() error { return s.DeleteTag(ctx, "app", "v1", "") }, // must not report that the tag is unknown
+			func() error { return imagestest.DeleteManifest(ctx, s, "app", third.Digest, "") },
+			func() error { return imagestest.DeleteTag(ctx, s, "app", "v1", "") },
+			func() error { return imagestest.DeleteTag(ctx, s, "app", "v1", "") }, // must not report that the tag is unknown
 			func() error { return errorOf(s.Mount(ctx, "other", "app", shared.Digest, "")) },
 			func() error {
 				return errorOf(s.PutBlob(ctx, "app", strings.NewReader("a"), digest.FromString("a"), ""))

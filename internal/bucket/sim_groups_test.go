@@ -148,10 +148,10 @@ func (g groupsSim) change() {
 				names = append(names, repository+"@"+string(im.Digest))
 				err = g.pushOnce(ctx, repository, im, tag)
 			case "untag":
-				err = g.r.clients.DeleteTag(ctx, repository, tag, "")
+				err = imagestest.DeleteTag(ctx, g.r.clients, repository, tag, "")
 			default:
 				names = []string{repository + "@" + string(im.Digest), repository + ":" + simTags[0], repository + ":" + simTags[1]}
-				err = g.r.clients.DeleteManifest(ctx, repository, im.Digest, "")
+				err = imagestest.DeleteManifest(ctx, g.r.clients, repository, im.Digest, "")
 			}
 		})
 		return err

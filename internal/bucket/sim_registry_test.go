@@ -289,7 +289,7 @@ func (s *sim) upload(r *simRegistry, repository string, im *simImage, mount bool
 }
 
 func (s *sim) deleteImage(r *simRegistry, repository string, d digest.Digest) {
-	s.request(r, fmt.Sprint("delete ", repository, "@", d[:15]), func(ctx context.Context) error { return r.clients.DeleteManifest(ctx, repository, d, "") })
+	s.request(r, fmt.Sprint("delete ", repository, "@", d[:15]), func(ctx context.Context) error { return imagestest.DeleteManifest(ctx, r.clients, repository, d, "") })
 }
 
 // deleteAll deletes every image, indexes first.
@@ -316,7 +316,7 @@ func (s *sim) change(r *simRegistry) {
 	repository, tag := pick(s, simRepositories), pick(s, simTags)
 	switch s.rand.IntN(8) {
 	case 0:
-		s.request(r, "untag "+repository+":"+tag, func(ctx context.Context) error { return r.clients.DeleteTag(ctx, repository, tag, "") })
+		s.request(r, "untag "+repository+":"+tag, func(ctx context.Context) error { return imagestest.DeleteTag(ctx, r.clients, repository, tag, "") })
 	case 1:
 		s.deleteImage(r, repository, pick(s, s.images).Digest)
 	case 2:

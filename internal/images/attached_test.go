@@ -42,7 +42,7 @@ func TestImmutableAttachedTagIsAppendOnly(t *testing.T) {
 	require.ErrorContains(t, push(name+".att", provenance), `except: ["sha256-*"]`)
 	sbom.Annotations = map[string]string{"signature": "another"}
 	require.ErrorIs(t, push(name+".att", sbom, provenance), db.ErrDenied)
-	require.ErrorIs(t, a.DeleteTag(t.Context(), "r", name+".att", ""), db.ErrDenied)
+	require.ErrorIs(t, imagestest.DeleteTag(t.Context(), a, "r", name+".att", ""), db.ErrDenied)
 
 	require.NoError(t, push(name, layer))
 	for _, tag := range []string{"v1", name} {

@@ -67,7 +67,7 @@ func TestNewTagRacesWithDeletion(t *testing.T) {
 			image := imagestest.PutImage(t, s, "r", 1, "old")
 			interrupt(func() {
 				voidPins(t, other.Store, image)
-				require.NoError(t, other.DeleteManifest(t.Context(), "r", image.Digest, ""))
+				require.NoError(t, imagestest.DeleteManifest(t.Context(), other, "r", image.Digest, ""))
 				if fillsQuota {
 					s.SetRules(imagestest.Quota(policy.Quota{Name: "full", Repositories: policy.Patterns{"r"}, Bytes: 1}))
 				}

@@ -99,7 +99,7 @@ func TestPartsOfABuildUnderAnImmutableTag(t *testing.T) {
 	require.ErrorContains(t, putTagged(t, s, build, "v3"), "lift the rule and push again")
 	s.DB().SetRules(nil)
 	require.NoError(t, putTagged(t, s, build, "v3"))
-	require.NoError(t, s.DeleteTag(t.Context(), "r", "v1-copy", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), s, "r", "v1-copy", ""))
 	s.DB().SetRules(rules)
 	require.NoError(t, putTagged(t, s, build, "v3"))
 	require.ErrorIs(t, putTagged(t, s, platform, "v3"), db.ErrDenied, "the repaired tag is immutable")

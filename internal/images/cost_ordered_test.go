@@ -59,15 +59,15 @@ func TestLogEntriesOfRequests(t *testing.T) {
 		takes("PUT manifest in a new repository", 2, func() error { return put("new", "v1") })
 		takes("PUT manifest", 2, func() error { return put("r", "v1") })
 		takes("PUT tag", 2, func() error { return put("r", "v2") })
-		takes("DELETE tag", 1, func() error { return s.DeleteTag(ctx, "r", "v2", "") })
-		takes("DELETE manifest", 2, func() error { return s.DeleteManifest(ctx, "r", image.Digest, "") })
+		takes("DELETE tag", 1, func() error { return imagestest.DeleteTag(ctx, s, "r", "v2", "") })
+		takes("DELETE manifest", 2, func() error { return imagestest.DeleteManifest(ctx, s, "r", image.Digest, "") })
 
 		var tags []string
 		for i := range 200 {
 			tags = append(tags, fmt.Sprint("build-", i))
 		}
 		require.NoError(t, put("r", tags...))
-		takes("DELETE manifest with two batches of tags", 3, func() error { return s.DeleteManifest(ctx, "r", image.Digest, "") })
+		takes("DELETE manifest with two batches of tags", 3, func() error { return imagestest.DeleteManifest(ctx, s, "r", image.Digest, "") })
 		require.Equal(t, []string{"stays"}, imagestest.TagsOf(t, s, "r"))
 	})
 }

@@ -127,14 +127,14 @@ func TestCosts(t *testing.T) {
 		atMost("GET manifest by tag", cost{2, 0, 0}, func() { _, err := s.Tagged(ctx, "r", "v1"); must(err) })
 		atMost("a page of tags", cost{1, 0, 0}, func() { _, _, err := s.Tags(ctx, "r", "", 2); must(err) })
 		atMost("a page of the catalog", cost{1, 0, 0}, func() { _, _, err := s.Repositories(ctx, "", 2); must(err) })
-		must(s.DeleteManifest(ctx, "r", digest.FromBytes(second.Content), ""))
+		must(imagestest.DeleteManifest(ctx, s, "r", digest.FromBytes(second.Content), ""))
 		atMost("undelete of a manifest with a tag", cost{61, 6, 13}, func() {
 			_, err := s.Undelete(ctx, images.Undelete{Repository: "r", Digest: digest.FromBytes(second.Content)})
 			must(err)
 		})
-		atMost("DELETE tag", cost{2, 3, 3}, func() { must(s.DeleteTag(ctx, "r", "v3", "")) })
+		atMost("DELETE tag", cost{2, 3, 3}, func() { must(imagestest.DeleteTag(ctx, s, "r", "v3", "")) })
 		tags := 2 // the tags that ever pointed to the image: v1 and v3
-		atMost("DELETE manifest", cost{5 + 2*tags, 7, 2*tags + 8}, func() { must(s.DeleteManifest(ctx, "r", digest.FromBytes(content), "")) })
+		atMost("DELETE manifest", cost{5 + 2*tags, 7, 2*tags + 8}, func() { must(imagestest.DeleteManifest(ctx, s, "r", digest.FromBytes(content), "")) })
 		free := imagestest.PutBlob(t, s, "r", imagestest.Random(10, 3)).Digest
 		atMost("DELETE blob", cost{5, 3, 3}, func() { must(s.DeleteBlob(ctx, "r", free)) })
 	})
@@ -153,7 +153,7 @@ func TestCostOfFormerTags(t *testing.T) {
 		for i, tags := range [][]string{nil, former} {
 			old := imagestest.PutImage(t, s, "r", uint64(2*i), append(tags, "own")...)
 			imagestest.PutImage(t, s, "r", uint64(2*i+1), append(tags, "other")...)
-			costs = append(costs, m.of(func() { require.NoError(t, s.DeleteManifest(t.Context(), "r", old.Digest, "")) }))
+			costs = append(costs, m.of(func() { require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", old.Digest, "")) }))
 		}
 		t.Logf("%+v", costs)
 		require.Equal(t, costs[0].rounds, costs[1].rounds)

@@ -179,7 +179,7 @@ func TestLargeQuotaAfterRestart(t *testing.T) {
 		for i := range uint64(stored) {
 			imagestest.PutImage(t, s, "team/a", i, fmt.Sprint("v", i))
 		}
-		require.NoError(t, imagestest.NewStore(t, meter, db.Options{}).DeleteTag(t.Context(), "team/a", "v0", ""))
+		require.NoError(t, imagestest.DeleteTag(t.Context(), imagestest.NewStore(t, meter, db.Options{}), "team/a", "v0", ""))
 
 		s = imagestest.NewStore(t, meter, limited)
 		meter.reads.Store(0)

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
@@ -375,11 +376,11 @@ func pullRest(ctx context.Context, s *images.Store, repo string, got *db.Manifes
 }
 
 func doDeleteManifest(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
-	return nil, s.DeleteManifest(ctx, c.repo, c.artifact.digest, "")
+	return nil, imagestest.DeleteManifest(ctx, s, c.repo, c.artifact.digest, "")
 }
 
 func doDeleteTag(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
-	return nil, s.DeleteTag(ctx, c.repo, c.tags[0], "")
+	return nil, imagestest.DeleteTag(ctx, s, c.repo, c.tags[0], "")
 }
 
 func doListTags(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {

@@ -47,7 +47,7 @@ func pushIndexOf(t *testing.T, s *images.Store, image *db.Manifest) error {
 }
 
 func deleteImage(t *testing.T, s *images.Store, image *db.Manifest) error {
-	return s.DeleteManifest(t.Context(), "r", image.Digest, "")
+	return imagestest.DeleteManifest(t.Context(), s, "r", image.Digest, "")
 }
 
 func purgeImage(t *testing.T, s *images.Store, image *db.Manifest) error {
@@ -159,7 +159,7 @@ func TestUnfinishedPushKeepsTheTagOfItsImage(t *testing.T) {
 			require.ErrorContains(t, err, "try again later")
 			require.NotContains(t, err.Error()[len(image.Digest):], "sha256:")
 			require.EqualValues(t, image.Digest, targetOf(t, s, "old"))
-			require.NoError(t, s.DeleteTag(t.Context(), "r", "old", ""))
+			require.NoError(t, imagestest.DeleteTag(t.Context(), s, "r", "old", ""))
 		})
 		require.NotZero(t, refusals)
 	}

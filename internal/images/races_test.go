@@ -51,8 +51,8 @@ func TestRefusedPushKeepsItsTag(t *testing.T) {
 			index := imagestest.Put(t, s, "r", imagestest.Index(t, imagestest.PointTo(platform)))
 			var deletion error
 			interrupt(func() {
-				deletion = other.DeleteManifest(t.Context(), "r", index.Digest, "")
-				_ = other.DeleteManifest(t.Context(), "r", platform.Digest, "")
+				deletion = imagestest.DeleteManifest(t.Context(), other, "r", index.Digest, "")
+				_ = imagestest.DeleteManifest(t.Context(), other, "r", platform.Digest, "")
 			})
 			request := images.PutManifest{Content: index.Content, Tags: []string{"prod"}}
 			if isConditional {
@@ -88,7 +88,7 @@ func TestIndexRacesWithDeletionOfPlatform(t *testing.T) {
 			go push()
 			synctest.Wait() // until the push has ended, or waits for the deletion
 		})
-		deletion := s.DeleteManifest(t.Context(), "r", platform.Digest, "")
+		deletion := imagestest.DeleteManifest(t.Context(), s, "r", platform.Digest, "")
 		if !hasRaced {
 			push()
 		}
@@ -111,7 +111,7 @@ func TestIndexRacesWithUnpinnedDeletion(t *testing.T) {
 			voidPins(t, other.Store, platform)
 			_, _ = other.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Index(t, imagestest.PointTo(platform)), Tags: []string{"all"}})
 		})
-		_ = s.DeleteManifest(t.Context(), "r", platform.Digest, "")
+		_ = imagestest.DeleteManifest(t.Context(), s, "r", platform.Digest, "")
 		if targetOf(t, other.Store, "all") != "" {
 			_, err := other.Manifest(t.Context(), "r", platform.Digest)
 			require.NoError(t, err)
@@ -193,7 +193,7 @@ func TestPinsOfCrashedRequestsExpire(t *testing.T) {
 		return err
 	}
 	remove := func(ctx context.Context, s *images.Store, image *db.Manifest) error {
-		return s.DeleteManifest(ctx, "r", image.Digest, "")
+		return imagestest.DeleteManifest(ctx, s, "r", image.Digest, "")
 	}
 	pushIndex := func(ctx context.Context, s *images.Store, image *db.Manifest) error {
 		_, err := s.PutManifest(ctx, "r", images.PutManifest{Content: imagestest.Index(t, imagestest.PointTo(image))})

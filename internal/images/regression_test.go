@@ -39,7 +39,7 @@ func TestSlowerClockDeletesTag(t *testing.T) {
 	fast, slow := storeAt(t, groups, time.Minute), storeAt(t, groups, 0)
 	m := imagestest.PutImage(t, fast, "r", 1, "v1")
 	groups.Stop(3)
-	require.NoError(t, slow.DeleteTag(t.Context(), "r", "v1", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), slow, "r", "v1", ""))
 	groups.Start(3)
 	groups.Stop(1)
 	_, err := slow.Tag(t.Context(), "r", "v1")
@@ -67,7 +67,7 @@ func TestIndexCanReadChildBeingDeleted(t *testing.T) {
 	_, err := s.Manifest(t.Context(), "r", child.Digest)
 	require.NoError(t, err)
 	var used *images.InUseError
-	require.ErrorAs(t, s.DeleteManifest(t.Context(), "r", child.Digest, ""), &used)
+	require.ErrorAs(t, imagestest.DeleteManifest(t.Context(), s, "r", child.Digest, ""), &used)
 }
 
 // Regression test: a blob could be deleted while its manifest was being deleted. A push then
@@ -79,7 +79,7 @@ func TestManifestBeingDeletedProtectsBlob(t *testing.T) {
 	deleting(t, s, "r", m.Digest)
 	var used *images.InUseError
 	require.ErrorAs(t, s.DeleteBlob(t.Context(), "r", layer.Digest), &used)
-	require.NoError(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", m.Digest, ""))
 	require.NoError(t, s.DeleteBlob(t.Context(), "r", layer.Digest))
 }
 
@@ -101,7 +101,7 @@ func TestIndexKeepsAChildThatIsBeingDeleted(t *testing.T) {
 func TestLateRemovalFromTheCatalog(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	m := imagestest.PutImage(t, s, "r", 1)
-	require.NoError(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", m.Digest, ""))
 	require.Empty(t, imagestest.Repositories(t, s))
 	l, err := s.DB().Records().List(t.Context(), db.ManifestsList("r"))
 	require.NoError(t, err)
@@ -119,7 +119,7 @@ func TestLateAdditionToTheCatalog(t *testing.T) {
 	records := deleting.DB().Records()
 	require.NoError(t, records.Append(t.Context(), db.CatalogList, format.Drop("r", records.Now())))
 	racing := &kvtest.Interleaved{Store: groups, Key: db.CatalogList}
-	racing.Action = func() { require.NoError(t, deleting.DeleteManifest(t.Context(), "r", m.Digest, "")) }
+	racing.Action = func() { require.NoError(t, imagestest.DeleteManifest(t.Context(), deleting, "r", m.Digest, "")) }
 	pushing := storeAt(t, racing, time.Minute)
 	require.NoError(t, pushing.DB().AddToCatalog(t.Context(), "r"))
 	require.Empty(t, imagestest.Repositories(t, deleting))
@@ -147,7 +147,7 @@ func TestPushWhileAnOldImageIsDeleted(t *testing.T) {
 			},
 			after: func(uint32, string) {},
 		}, db.Options{})
-		require.NoError(t, cleaning.DeleteManifest(t.Context(), "r", old.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), cleaning, "r", old.Digest, ""))
 		if next == nil { // the deletion did not write the tag
 			next = imagestest.PutImage(t, pushing, "r", 3, "latest")
 		}
@@ -206,7 +206,7 @@ func TestRepeatedPushProtectsBlob(t *testing.T) {
 
 	var deletions []error
 	interrupt = func() {
-		deletions = append(deletions, other.DeleteManifest(t.Context(), "r", m.Digest, ""), other.DeleteBlob(t.Context(), "r", config.Digest))
+		deletions = append(deletions, imagestest.DeleteManifest(t.Context(), other, "r", m.Digest, ""), other.DeleteBlob(t.Context(), "r", config.Digest))
 	}
 	_, err = s.PutManifest(t.Context(), "r", request)
 	require.NoError(t, err)
@@ -302,7 +302,7 @@ func TestRefusedPutLeavesNoRepository(t *testing.T) {
 				written.Wait()
 				once.Do(func() {
 					voidPins(t, other, m)
-					deleted = other.DeleteManifest(t.Context(), "r", m.Digest, "")
+					deleted = imagestest.DeleteManifest(t.Context(), other, "r", m.Digest, "")
 					member, err := other.DB().Records().Read(t.Context(), db.LinkKey("r", layer.Digest))
 					require.NoError(t, err)
 					_, err = other.DB().SetState(t.Context(), member, format.StateTombstone, db.StepRemoved) // simulate a purge
@@ -400,7 +400,7 @@ func TestNameIsNotNewerThanItsTag(t *testing.T) {
 	require.NoError(t, put(fast))
 	require.NoError(t, faster)
 	third := storeAt(t, groups, 0)
-	require.NoError(t, third.DeleteTag(t.Context(), "r", "v1", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), third, "r", "v1", ""))
 	require.Empty(t, imagestest.TagsOf(t, third, "r"))
 }
 
@@ -496,7 +496,7 @@ func TestRepushResetsChildAge(t *testing.T) {
 		m, err := a.PutManifest(t.Context(), "r", put)
 		require.NoError(t, err)
 		a.Pass(5)
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 		a.Pass(hours)
 		imagestest.PutImage(t, a.Store, "r", 1)
 		a.Pass(2)

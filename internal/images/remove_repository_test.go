@@ -29,7 +29,7 @@ func TestRemoveRepository(t *testing.T) {
 		}
 		list = append(list, imagestest.Attach(t, a.Store, "r", list[0], "signature"), imagestest.Sign(t, a.Store, "r", list[1], ".sig", 50), imagestest.Sign(t, a.Store, "r", list[0], ".att", 51))
 		early := imagestest.PutImage(t, a.Store, "r", 60, "early")
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", early.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", early.Digest, ""))
 		a.Pass(1)
 		before := imagestest.TagsOf(t, a.Store, "r")
 		counts := func(dry bool) images.RemovedRepository {
@@ -167,11 +167,11 @@ func TestDeletionAfterUndelete(t *testing.T) {
 		child := imagestest.PutImage(t, a.Store, "r", 1)
 		index := imagestest.PutIndex(t, a.Store, "r", "1", child)
 		for range 2 {
-			require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", index.Digest, ""))
 			_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "1"})
 			require.NoError(t, err)
 			if removeIndexFirst {
-				require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
+				require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", index.Digest, ""))
 			}
 			_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 			require.NoError(t, err)
@@ -180,7 +180,7 @@ func TestDeletionAfterUndelete(t *testing.T) {
 			require.Equal(t, []string{"1"}, imagestest.TagsOf(t, a.Store, "r"))
 			imagestest.RequireComplete(t, a.Store, "r", child)
 		}
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", index.Digest, ""))
 		freed := imagestest.RunGC(t, a.Store, gc.RunOptions{Now: true})
 		require.Equal(t, 2, freed.RemovedManifests)
 		require.Zero(t, a.Keys("chunk:"))

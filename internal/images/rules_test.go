@@ -37,21 +37,21 @@ func TestImmutableTagStays(t *testing.T) {
 		_, err = s.PutManifest(t.Context(), "r", images.PutManifest{Content: first.Content, Tags: []string{"v1"}})
 		require.NoError(t, err, "the same again changes nothing")
 
-		require.ErrorAs(t, s.DeleteTag(t.Context(), "r", "v1", ""), &rule)
+		require.ErrorAs(t, imagestest.DeleteTag(t.Context(), s, "r", "v1", ""), &rule)
 		require.True(t, rule.Kept)
-		require.ErrorAs(t, s.DeleteManifest(t.Context(), "r", first.Digest, ""), &rule)
+		require.ErrorAs(t, imagestest.DeleteManifest(t.Context(), s, "r", first.Digest, ""), &rule)
 		require.True(t, rule.Kept)
 		tag, err := s.Tag(t.Context(), "r", "v1")
 		require.NoError(t, err)
 		require.Equal(t, first.Digest, tag.Digest)
 		_, err = s.Manifest(t.Context(), "r", first.Digest)
 		require.NoError(t, err)
-		require.NoError(t, s.DeleteTag(t.Context(), "r", "v1-dev", ""))
+		require.NoError(t, imagestest.DeleteTag(t.Context(), s, "r", "v1-dev", ""))
 
 		// While the rule is disabled, the tag can be deleted. Once the rule applies again, the tag
 		// can only be recreated with its original image.
 		s.DB().SetRules(nil)
-		require.NoError(t, s.DeleteManifest(t.Context(), "r", first.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", first.Digest, ""))
 		s.DB().SetRules(imagestest.Releases)
 		_, err = s.PutManifest(t.Context(), "r", images.PutManifest{Content: other.Content, Tags: []string{"v1"}})
 		require.ErrorAs(t, err, &rule)
@@ -200,7 +200,7 @@ func TestImmutableTagAgainstDeletion(t *testing.T) {
 		m := imagestest.PutImage(t, a, repository, uint64(i), "moving")
 		var deleted, pushed error
 		var running sync.WaitGroup
-		running.Go(func() { deleted = a.DeleteManifest(t.Context(), repository, m.Digest, "") })
+		running.Go(func() { deleted = imagestest.DeleteManifest(t.Context(), a, repository, m.Digest, "") })
 		running.Go(func() {
 			time.Sleep(time.Duration(i*20) * time.Microsecond)
 			_, pushed = b.PutManifest(t.Context(), repository, images.PutManifest{Content: m.Content, Tags: []string{"v1"}})

@@ -19,13 +19,13 @@ func TestSnapshotOfTagDeletedBefore(t *testing.T) {
 		"pushed":  func(s *images.Store) { imagestest.PutImage(t, s, "r", 1, "another") },
 		"pushed and deleted": func(s *images.Store) {
 			m := imagestest.PutImage(t, s, "r", 1, "another")
-			require.NoError(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", m.Digest, ""))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 			m := imagestest.PutImage(t, s, "r", 1, "tag")
-			require.NoError(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", m.Digest, ""))
 			snapshot, err := s.Snapshot(t.Context())
 			require.NoError(t, err)
 			later(s)

@@ -275,7 +275,7 @@ func TestConditionalDeletionIsOneOfTheChanges(t *testing.T) {
 			known := imagestest.PutImage(t, registries[0], "r", 1, "v1").Digest
 			var deleted, pushed error
 			var wg sync.WaitGroup
-			wg.Go(func() { deleted = registries[0].DeleteTag(t.Context(), "r", "v1", "", known) })
+			wg.Go(func() { deleted = imagestest.DeleteTag(t.Context(), registries[0], "r", "v1", "", known) })
 			wg.Go(func() {
 				_, pushed = registries[1].PutManifest(t.Context(), "r", images.PutManifest{
 					Content: next.Content, Tags: []string{"v1"}, IfMatch: []digest.Digest{known},
@@ -305,7 +305,7 @@ func TestDelete(t *testing.T) {
 		list := imagestest.PutIndex(t, s, "r", "index", m)
 
 		var inUse *images.InUseError
-		require.ErrorAs(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""), &inUse)
+		require.ErrorAs(t, imagestest.DeleteManifest(t.Context(), s, "r", m.Digest, ""), &inUse)
 		require.Equal(t, string(list.Digest), inUse.User)
 		_, err := s.Manifest(t.Context(), "r", m.Digest)
 		require.NoError(t, err)
@@ -313,9 +313,9 @@ func TestDelete(t *testing.T) {
 		require.ErrorAs(t, s.DeleteBlob(t.Context(), "r", layer), &inUse)
 		require.Equal(t, string(m.Digest), inUse.User)
 
-		require.NoError(t, s.DeleteManifest(t.Context(), "r", list.Digest, ""))
-		require.NoError(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""))
-		require.ErrorIs(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""), images.ErrManifestUnknown)
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", list.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", m.Digest, ""))
+		require.ErrorIs(t, imagestest.DeleteManifest(t.Context(), s, "r", m.Digest, ""), images.ErrManifestUnknown)
 		require.Equal(t, []string{"b", "c"}, imagestest.TagsOf(t, s, "r"))
 		require.NoError(t, s.DeleteBlob(t.Context(), "r", layer))
 		_, err = s.Blob(t.Context(), "r", layer)
@@ -327,10 +327,10 @@ func TestDelete(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, m.Content, got.Content)
 
-		require.NoError(t, s.DeleteTag(t.Context(), "r", "c", ""))
-		require.ErrorIs(t, s.DeleteTag(t.Context(), "r", "c", ""), images.ErrTagUnknown)
-		require.NoError(t, s.DeleteManifest(t.Context(), "r", other.Digest, ""))
-		require.NoError(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""))
+		require.NoError(t, imagestest.DeleteTag(t.Context(), s, "r", "c", ""))
+		require.ErrorIs(t, imagestest.DeleteTag(t.Context(), s, "r", "c", ""), images.ErrTagUnknown)
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", other.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", m.Digest, ""))
 		require.Empty(t, imagestest.Repositories(t, s))
 		imagestest.PutImage(t, s, "r", 1, "a")
 		require.Equal(t, []string{"r"}, imagestest.Repositories(t, s))
@@ -368,7 +368,7 @@ func TestReferrers(t *testing.T) {
 		require.NoError(t, err)
 		require.False(t, more)
 		require.Equal(t, all, append(first, rest...))
-		require.NoError(t, s.DeleteManifest(t.Context(), "r", all[0].Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", all[0].Digest, ""))
 		all, _, err = s.Referrers(t.Context(), "r", subject, "", "", 100)
 		require.NoError(t, err)
 		require.Len(t, all, 7)

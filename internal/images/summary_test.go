@@ -44,7 +44,7 @@ func TestSummaryFingerprints(t *testing.T) {
 			if i < len(names) {
 				imagestest.PutImage(t, s, name, 4, "new")
 			} else {
-				require.NoError(t, s.DeleteTag(t.Context(), name, "new", ""))
+				require.NoError(t, imagestest.DeleteTag(t.Context(), s, name, "new", ""))
 			}
 			for j, after := range fingerprints() {
 				require.Equal(t, names[j] == name, after != before[j], "%s after a change of %s", names[j], name)
@@ -107,13 +107,13 @@ func TestInventoryDuringChanges(t *testing.T) {
 		for i, change := range []func(){
 			func() { imagestest.Put(t, s, "r", second.Content, "latest", "v2") },
 			func() { sbom = imagestest.Attach(t, s, "r", first, "sbom") },
-			func() { require.NoError(t, s.DeleteTag(ctx, "r", "v1", "")) },
+			func() { require.NoError(t, imagestest.DeleteTag(ctx, s, "r", "v1", "")) },
 			func() { must(s.Undelete(ctx, images.Undelete{Repository: "r", Tag: "v1"})) },
 			func() {
 				must(s.PutManifest(ctx, "r", images.PutManifest{Content: second.Content, Tags: []string{"v1"}, IfMatch: []digest.Digest{first.Digest}}))
 			},
-			func() { require.NoError(t, s.DeleteManifest(ctx, "r", sbom.Digest, "")) },
-			func() { require.NoError(t, s.DeleteManifest(ctx, "r", second.Digest, "")) },
+			func() { require.NoError(t, imagestest.DeleteManifest(ctx, s, "r", sbom.Digest, "")) },
+			func() { require.NoError(t, imagestest.DeleteManifest(ctx, s, "r", second.Digest, "")) },
 		} {
 			storage.Interrupt(at, func() {
 				ended = false

@@ -9,6 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -21,7 +22,7 @@ var deleteAnyTag = &kind{name: "delete any tag"}
 
 func init() {
 	deleteAnyTag.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
-		return nil, s.DeleteTag(ctx, c.repo, c.tags[0], "", digest.Digest("*"))
+		return nil, imagestest.DeleteTag(ctx, s, c.repo, c.tags[0], "", digest.Digest("*"))
 	}
 	deleteAnyTag.enter = enterDeleteTag
 }

@@ -92,9 +92,13 @@ func raceForTag(t *testing.T, seed uint64) {
 			_, err := s.PutManifest(ctx, "r", images.PutManifest{Content: next.Content, Tags: []string{"t"}, IfMatch: []digest.Digest{old.Digest}})
 			return err
 		},
-		func(ctx context.Context, s *images.Store) error { return s.DeleteManifest(ctx, "r", old.Digest, "") },
+		func(ctx context.Context, s *images.Store) error {
+			return imagestest.DeleteManifest(ctx, s, "r", old.Digest, "")
+		},
 		undelete,
-		func(ctx context.Context, s *images.Store) error { return s.DeleteTag(ctx, "r", "t", "", "*") },
+		func(ctx context.Context, s *images.Store) error {
+			return imagestest.DeleteTag(ctx, s, "r", "t", "", "*")
+		},
 	}
 	compare := func(ctx context.Context, s *images.Store) error {
 		tags, _, listing := s.Tags(ctx, "r", "", 10)

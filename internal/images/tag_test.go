@@ -24,10 +24,10 @@ func TestTagRecordsUserAndReason(t *testing.T) {
 		return m.Digest
 	}
 	first := put(1, "anna")
-	require.ErrorIs(t, s.DeleteTag(t.Context(), "r", "v1", "bert", digest.FromString("other")), images.ErrPrecondition)
-	require.NoError(t, s.DeleteTag(t.Context(), "r", "v1", "bert"))
+	require.ErrorIs(t, imagestest.DeleteTag(t.Context(), s, "r", "v1", "bert", digest.FromString("other")), images.ErrPrecondition)
+	require.NoError(t, imagestest.DeleteTag(t.Context(), s, "r", "v1", "bert"))
 	second := put(2, "carl")
-	require.NoError(t, s.DeleteManifest(t.Context(), "r", second, "dora"))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", second, "dora"))
 	tag, err := s.DB().ReadTag(t.Context(), "r", "v1")
 	require.NoError(t, err)
 	type change struct {
@@ -50,7 +50,7 @@ func TestConditionsWithoutAMinority(t *testing.T) {
 	groups.Stop(3)
 	_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: second.Content, Tags: []string{"v1"}, IfMatch: []digest.Digest{first.Digest}})
 	require.NoError(t, err)
-	require.NoError(t, s.DeleteTag(t.Context(), "r", "v1", "", second.Digest))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), s, "r", "v1", "", second.Digest))
 	_, err = s.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1"})
 	require.NoError(t, err)
 	require.Equal(t, second.Digest, imagestest.Resolve(t, s, "r", "v1"))
@@ -68,7 +68,7 @@ func TestPushOverDeletedManifestLeavesNoContent(t *testing.T) {
 		got, err := a.Tagged(t.Context(), "r", "v1")
 		require.NoError(t, err)
 		require.Equal(t, large, got.Content)
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 		a.Pass(1)
 	}
 	a.Pass(imagestest.Long)

@@ -54,7 +54,7 @@ func TestUndeleteBringsBackNothingPurged(t *testing.T) {
 	_, err := a.Mount(t.Context(), "other", "r", layer.Digest, "")
 	require.NoError(t, err)
 	a.Advance(purgeDelay)
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 	_, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: layer.Digest})
 	require.NoError(t, err)
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
@@ -131,7 +131,7 @@ func TestUndeleteRestoresExactlyTheOldBlobs(t *testing.T) {
 				_, err = a.PutManifest(t.Context(), r, images.PutManifest{Content: content[m.digest]})
 			case 5, 6:
 				what = "delete"
-				if err = a.DeleteManifest(t.Context(), r, m.digest, ""); err == nil {
+				if err = imagestest.DeleteManifest(t.Context(), a, r, m.digest, ""); err == nil {
 					had[r+string(m.digest)] = before
 				}
 			case 7, 8:

@@ -25,7 +25,7 @@ func TestUndeleteBringsBackAnImage(t *testing.T) {
 		other := imagestest.PutImage(t, a.Store, "r", 2, "v2")
 		_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 		require.ErrorIs(t, err, images.ErrNotDeleted, "it is there")
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, "bert"))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, "bert"))
 		a.Pass(2)
 		dry, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest, DryRun: true})
 		require.NoError(t, err)
@@ -64,7 +64,7 @@ func TestUndeleteIfMatch(t *testing.T) {
 	_, err = s.Undelete(t.Context(), back)
 	require.NoError(t, err)
 	requireTag(first.Digest)
-	require.NoError(t, s.DeleteTag(t.Context(), "r", "v1", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), s, "r", "v1", ""))
 	_, err = s.Undelete(t.Context(), back)
 	require.ErrorIs(t, err, images.ErrPrecondition)
 }
@@ -73,7 +73,7 @@ func TestUndeleteIfMatch(t *testing.T) {
 func TestUndeleteBringsBackTheRepository(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	m := imagestest.PutImage(t, s, "r", 1, "v1")
-	require.NoError(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", m.Digest, ""))
 	require.Empty(t, imagestest.Repositories(t, s))
 	_, err := s.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1"})
 	require.NoError(t, err)
@@ -84,7 +84,7 @@ func TestUndeleteBringsBackTheRepository(t *testing.T) {
 func TestUndeleteFailsAfterGracePeriod(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 	a.Pass(imagestest.Long)
 	for _, u := range []images.Undelete{{Repository: "r", Digest: m.Digest}, {Repository: "r", Tag: "v1"}} {
 		_, err := a.Undelete(t.Context(), u)
@@ -103,10 +103,10 @@ func TestUndeleteFailsAfterGracePeriod(t *testing.T) {
 func TestUndeleteBringsBackAnIndex(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	inner := imagestest.PutIndex(t, a.Store, "r", "inner", imagestest.PutImage(t, a.Store, "r", 1), imagestest.PutImage(t, a.Store, "r", 2))
-	require.NoError(t, a.DeleteTag(t.Context(), "r", "inner", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), a, "r", "inner", ""))
 	outer := imagestest.PutIndex(t, a.Store, "r", "outer", inner, imagestest.PutImage(t, a.Store, "r", 3))
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", outer.Digest, ""))
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", inner.Digest, ""), "nothing uses it any more")
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", outer.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", inner.Digest, ""), "nothing uses it any more")
 	a.Pass(2)
 	done, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "outer"})
 	require.NoError(t, err)
@@ -139,7 +139,7 @@ func TestUndeleteOfAnOverwrittenTag(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrNotDeleted, "repeating it changes nothing")
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1", Digest: digest.FromString("x")})
 	require.ErrorContains(t, err, "never pointed to that image")
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", third.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", third.Digest, ""))
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1", Digest: third.Digest})
 	require.NoError(t, err)
 	points(third)
@@ -164,7 +164,7 @@ func TestHistory(t *testing.T) {
 	_, err := a.History(t.Context(), "r", "v1")
 	require.ErrorIs(t, err, images.ErrTagUnknown)
 	index := imagestest.PutIndex(t, a.Store, "r", "v1", imagestest.PutImage(t, a.Store, "r", 1))
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, "bert"))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", index.Digest, "bert"))
 	list, err := a.History(t.Context(), "r", "v1")
 	require.NoError(t, err)
 	require.Len(t, list, 2)
@@ -183,7 +183,7 @@ func TestHistory(t *testing.T) {
 func TestUndeleteLeavesTagsOfOthers(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	m := imagestest.PutImage(t, s, "r", 1, "v1", "v2")
-	require.NoError(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", m.Digest, ""))
 	now := imagestest.PutImage(t, s, "r", 2, "v1")
 	done, err := s.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 	require.NoError(t, err)
@@ -202,7 +202,7 @@ func TestUndeleteAfterARefusedPush(t *testing.T) {
 		m := imagestest.PutImage(t, a.Store, "r", 1, "v1", "latest")
 		signature := imagestest.Sign(t, a.Store, "r", m, ".sig", 2)
 		a.Pass(1)
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 		doc, err := a.DB().ParseManifest(m.Content, m.MediaType)
 		require.NoError(t, err)
 		layer := doc.References[len(doc.References)-1].Digest
@@ -224,9 +224,9 @@ func TestUndeleteAfterARefusedPush(t *testing.T) {
 func TestUndeleteLeavesEarlierDeletions(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	m := imagestest.PutImage(t, a.Store, "r", 1, "prod")
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 	m = imagestest.PutImage(t, a.Store, "r", 1, "dev")
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 	_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 	require.NoError(t, err)
 	require.Equal(t, []string{"dev"}, imagestest.TagsOf(t, a.Store, "r"))
@@ -247,7 +247,7 @@ func TestUndeleteBringsBackBlobs(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	layer := imagestest.PutBlob(t, a.Store, "r", imagestest.Random(300_000, 1))
 	m := imagestest.Put(t, a.Store, "r", imagestest.Image(t, imagestest.PutBlob(t, a.Store, "r", []byte("{}")), nil, layer), "v1")
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 	require.NoError(t, a.DeleteBlob(t.Context(), "r", layer.Digest))
 	a.Pass(2)
 	_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1"})
@@ -265,7 +265,7 @@ func TestUndeleteOfALargeManifest(t *testing.T) {
 	})
 	m := imagestest.Put(t, a.Store, "r", large, "v1")
 	for range 3 {
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 		a.Pass(2)
 		_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 		require.NoError(t, err)
@@ -288,7 +288,7 @@ func TestAttachedTagsFollowTheirImage(t *testing.T) {
 	all := imagestest.TagsOf(t, a.Store, "r")
 	require.Len(t, all, 5)
 	for range 2 {
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 		require.Len(t, imagestest.TagsOf(t, a.Store, "r"), 2)
 		a.Pass(2)
 		done, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
@@ -300,7 +300,7 @@ func TestAttachedTagsFollowTheirImage(t *testing.T) {
 			imagestest.RequireComplete(t, a.Store, "r", want)
 		}
 	}
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 	a.Pass(2 * imagestest.Long)
 	for _, gone := range []*db.Manifest{m, old, signature, sbom} {
 		_, err := a.Manifest(t.Context(), "r", gone.Digest)
@@ -317,7 +317,7 @@ func TestUndeleteIsAllOrNothing(t *testing.T) {
 	one, two := imagestest.PutImage(t, s, "r", 1), imagestest.PutImage(t, s, "r", 2)
 	index := imagestest.PutIndex(t, s, "r", "v1", one, two)
 	for _, m := range []*db.Manifest{index, one, two} {
-		require.NoError(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", m.Digest, ""))
 	}
 	var lost v1.Manifest
 	require.NoError(t, json.Unmarshal(two.Content, &lost))
@@ -347,9 +347,9 @@ func TestUndeleteWhileAReferenceIsDeleted(t *testing.T) {
 			if name == "a child" {
 				child := m
 				m = imagestest.PutIndex(t, other, "r", "v1", child)
-				remove = func() error { return other.DeleteManifest(t.Context(), "r", child.Digest, "") }
+				remove = func() error { return imagestest.DeleteManifest(t.Context(), other, "r", child.Digest, "") }
 			}
-			require.NoError(t, other.DeleteManifest(t.Context(), "r", m.Digest, ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), other, "r", m.Digest, ""))
 			racing := &kvtest.Interleaved{Store: groups, Key: "users:*"}
 			racing.Action = func() { require.NoError(t, remove()) }
 			s := imagestest.NewStore(t, racing, db.Options{})
@@ -392,7 +392,7 @@ func TestUndeleteOfAnIndexAboutItsChild(t *testing.T) {
 func TestUndeleteOfRecreatedTag(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	first := imagestest.PutImage(t, s, "r", 1, "v1")
-	require.NoError(t, s.DeleteTag(t.Context(), "r", "v1", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), s, "r", "v1", ""))
 	imagestest.PutImage(t, s, "r", 2, "v1")
 	_, err := s.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1"})
 	require.NoError(t, err)

@@ -40,8 +40,8 @@ func TestRepeatedUndeleteSetsUnfinishedTags(t *testing.T) {
 				child := imagestest.PutImage(t, s, "r", 1, "child")
 				index := imagestest.PutIndex(t, s, "r", "v1", child)
 				imagestest.PutIndex(t, s, "r", "latest", child)
-				require.NoError(t, s.DeleteManifest(t.Context(), "r", index.Digest, ""))
-				require.NoError(t, s.DeleteManifest(t.Context(), "r", child.Digest, ""))
+				require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", index.Digest, ""))
+				require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", child.Digest, ""))
 
 				request := images.Undelete{Repository: "r", Digest: index.Digest}
 				_, err := imagestest.NewStore(t, withoutTag{groups, failing}, db.Options{}).Undelete(t.Context(), request)
@@ -63,7 +63,7 @@ func TestRepeatedUndeleteSetsUnfinishedTags(t *testing.T) {
 func TestUndeleteLeavesOldTagsOfAnImageThatWasPushedAgain(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	m := imagestest.PutImage(t, s, "r", 1, "old")
-	require.NoError(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", m.Digest, ""))
 	imagestest.PutImage(t, s, "r", 1, "new")
 	_, err := s.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 	require.ErrorIs(t, err, images.ErrNotDeleted)

@@ -61,11 +61,11 @@ func TestChangesReproduceTheRepository(t *testing.T) {
 			case operation == 3 && missing == nil:
 				pushed = append(pushed, r.Attach(repository, m.Digest, 100+step), imagestest.Sign(t, r.Store, repository, m, ".sig", 200+step))
 			case operation == 4:
-				_ = r.DeleteTag(ctx, repository, tag, "")
+				_ = imagestest.DeleteTag(ctx, r, repository, tag, "")
 			case operation == 5:
 				_, _ = r.RemoveImage(ctx, images.RemoveImage{Repository: repository, Tag: tag})
 			case operation == 6:
-				_ = r.DeleteManifest(ctx, repository, m.Digest, "")
+				_ = imagestest.DeleteManifest(ctx, r, repository, m.Digest, "")
 			case operation == 7:
 				_, _ = r.Undelete(ctx, images.Undelete{Repository: repository, Tag: tag})
 			case operation == 8:
@@ -111,6 +111,6 @@ func TestDeletionReportsAllTags(t *testing.T) {
 	}
 	m := imagestest.PutImage(t, r.Store, "app", 1, want...)
 	r.Watch(func(_ context.Context, c images.Change) { got = append(got, c.Tags...) })
-	require.NoError(t, r.DeleteManifest(t.Context(), "app", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), r, "app", m.Digest, ""))
 	require.ElementsMatch(t, want, got)
 }

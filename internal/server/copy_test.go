@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
@@ -144,7 +145,7 @@ func TestWaitingCopyDisturbsNothing(t *testing.T) {
 	c.Pull("prod", "stable", served)
 
 	// The repetition does not even read the source, which would be an event.
-	require.NoError(t, servertest.Images(t, r.Storage()).DeleteTag(t.Context(), "staging", "stable", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), servertest.Images(t, r.Storage()), "staging", "stable", ""))
 	c.Push("staging", registrytest.Referrer(next, "text/plain", registrytest.Layer("late")))
 	waiting := registrytest.Decode[ops.Copied](t, c.PostJSON(http.StatusAccepted, "/ui/copy", request).Content)
 	require.Zero(t, waiting.Platforms+waiting.Attachments)

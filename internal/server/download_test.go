@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
@@ -258,7 +259,7 @@ func TestDownloadUnderWay(t *testing.T) {
 	store := servertest.Images(t, r.Storage())
 	m, err := store.Tagged(t.Context(), "app", "1")
 	require.NoError(t, err)
-	require.NoError(t, store.DeleteManifest(t.Context(), "app", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), store, "app", m.Digest, ""))
 	require.NoError(t, store.DeleteBlob(t.Context(), "app", last.Digest))
 	_, err = io.Copy(io.Discard, broken.Body)
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)

@@ -129,7 +129,7 @@ func TestVanishedPlatformIsAProblem(t *testing.T) {
 	current := u.push("1")
 	upstream := servertest.Images(t, u.Storage())
 	for _, d := range []string{digestOf(old), child} {
-		require.NoError(t, upstream.DeleteManifest(t.Context(), "library/app", digest.Digest(d), ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), upstream, "library/app", digest.Digest(d), ""))
 	}
 	require.Equal(t, digestOf(old), u.pull(r, "1"))
 	requireSoon(t, func() bool { return strings.Contains(u.waiting(r), current) }, "no image waits")

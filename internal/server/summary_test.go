@@ -48,7 +48,7 @@ func TestCachedFingerprintsShowAllChanges(t *testing.T) {
 		for _, change := range []func(){
 			func() { imagestest.PutImage(t, writer, "b", uint64(i)) },
 			func() { imagestest.PutImage(t, writer, "b", 100, "v1") },
-			func() { require.NoError(t, writer.DeleteTag(t.Context(), "b", "v1", "")) },
+			func() { require.NoError(t, imagestest.DeleteTag(t.Context(), writer, "b", "v1", "")) },
 		} {
 			before := fingerprints(own)
 			change()

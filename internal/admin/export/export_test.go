@@ -280,7 +280,7 @@ func TestRestoredState(t *testing.T) {
 	first, second := app.image("first", nil, "latest"), app.image("second", nil, "latest")
 	release := app.image("release", nil, "v1")
 	s.SetRules(nil)
-	require.NoError(t, s.DeleteTag(t.Context(), "app", "v1", "bert"))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), s, "app", "v1", "bert"))
 	before, err := s.History(t.Context(), "app", "latest")
 	require.NoError(t, err)
 
@@ -327,8 +327,8 @@ func TestExportIsPointInTime(t *testing.T) {
 	ex := NewExporter(s, ExportOptions{NoSync: true})
 	ex.afterMoment = func() {
 		ctx := t.Context()
-		require.NoError(t, s.DeleteManifest(ctx, "app", one.Digest, "bert"))
-		require.NoError(t, s.DeleteManifest(ctx, "gone", gone.Digest, "bert"))
+		require.NoError(t, imagestest.DeleteManifest(ctx, s, "app", one.Digest, "bert"))
+		require.NoError(t, imagestest.DeleteManifest(ctx, s, "gone", gone.Digest, "bert"))
 		app.image("three", nil, "two", "three")
 		pusher{t, s, "new"}.image("new", nil, "1.0")
 		m, err := s.Manifest(ctx, "app", two.Digest)
@@ -440,7 +440,7 @@ func TestExportAfterARefusedDeletion(t *testing.T) {
 	s.SetRules(&policy.Rules{Immutable: []policy.Immutable{{Name: "releases", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"1"}}}})
 	release := pusher{t, s, "app"}.image("layer", nil, "1", "latest")
 	want := runExport(t, s, t.TempDir(), ExportOptions{})
-	require.ErrorIs(t, s.DeleteManifest(t.Context(), "app", release.Digest, ""), images.ErrDenied)
+	require.ErrorIs(t, imagestest.DeleteManifest(t.Context(), s, "app", release.Digest, ""), images.ErrDenied)
 	require.Equal(t, want.ExportCounts, runExport(t, s, t.TempDir(), ExportOptions{}).ExportCounts)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 )
@@ -96,7 +97,7 @@ func TestWhichExportsArePruned(t *testing.T) {
 			for i := c.remaining; i < 4; i++ {
 				tag, err := s.Tag(t.Context(), "app", fmt.Sprint(i))
 				require.NoError(t, err)
-				require.NoError(t, s.DeleteManifest(t.Context(), "app", tag.Digest, "anna"))
+				require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "app", tag.Digest, "anna"))
 			}
 			nightly(t, s, dir, 1)
 			require.Equal(t, c.isKept, isDirectory(older))

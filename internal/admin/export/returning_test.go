@@ -108,7 +108,7 @@ func TestPeriodsOfReturningTagsCountFromTheImport(t *testing.T) {
 			r.release("v2")
 			r.importTags("v1")
 			r.release("v2")
-			require.NoError(t, r.DeleteTag(t.Context(), "app", "v1", "anna"))
+			require.NoError(t, imagestest.DeleteTag(t.Context(), r, "app", "v1", "anna"))
 			_, err := r.Undelete(t.Context(), images.Undelete{Repository: "app", Tag: "v1"})
 			require.NoError(t, err)
 			r.Advance(2*imagestest.Day - time.Minute)
@@ -135,7 +135,7 @@ func TestOtherImportedTagsCountAsNew(t *testing.T) {
 		}, []string{"v2", "v3", "v1"}, []string{"v1"}},
 		"a tag that a person deleted": {func(r retained) {
 			r.release("v1", "v2", "v3")
-			require.NoError(r.T, r.DeleteTag(r.T.Context(), "app", "v1", "anna"))
+			require.NoError(r.T, imagestest.DeleteTag(r.T.Context(), r, "app", "v1", "anna"))
 		}, []string{"v1"}, []string{"v2"}},
 		"a tag that expired with another image": {func(r retained) {
 			imagestest.PutImage(r.T, r.Store, "app", 1, "v1")

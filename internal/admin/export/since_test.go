@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
@@ -76,7 +77,7 @@ func TestIncrementalImportAfterCleanup(t *testing.T) {
 	app := pusher{t, s, "app"}
 	old := app.image("first", nil, "1", "latest")
 	require.Empty(t, runImport(t, export(), target, importer.Options{}).Problems)
-	require.NoError(t, target.DeleteManifest(t.Context(), "app", old.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), target, "app", old.Digest, ""))
 	rec, err := target.DB().Records().Read(t.Context(), db.BlobKey(digest.FromString("first")))
 	require.NoError(t, err)
 	_, err = target.DB().SetState(t.Context(), rec, format.StateQuarantined, 1)

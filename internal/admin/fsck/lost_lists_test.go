@@ -202,7 +202,7 @@ func TestAcceptedLossDuringPush(t *testing.T) {
 	onDisk(t, data, func(s *served, _ *groups.KV) {
 		manifest, blob := s.push(t, "app", "1", layer)
 		backrefs = db.BackrefList("app", blob)
-		require.NoError(t, s.DeleteManifest(t.Context(), "app", manifest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "app", manifest, ""))
 	})
 	erase(t, data, backrefs)
 	onDisk(t, data, func(s *served, _ *groups.KV) {
@@ -243,7 +243,7 @@ func TestFsckRepairsDamagedListOfUnusedLayer(t *testing.T) {
 	onDisk(t, data, func(s *served, _ *groups.KV) {
 		manifest, blob := s.push(t, "app", "1", []byte("layer"))
 		backrefs = db.BackrefList("app", blob)
-		require.NoError(t, s.DeleteManifest(t.Context(), "app", manifest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "app", manifest, ""))
 	})
 	erase(t, data, backrefs)
 	onDisk(t, data, func(s *served, _ *groups.KV) {

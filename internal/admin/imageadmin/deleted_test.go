@@ -20,7 +20,7 @@ func TestDeletedFiltersBeforeItLimits(t *testing.T) {
 	for _, repository := range []string{"shop", "shop/app", "shopping", "other/a", "other/b"} {
 		m := registrytest.EmptyIndex(repository)
 		imagestest.Put(t, o.Store, repository, m.Content, "1")
-		require.NoError(t, o.Store.DeleteManifest(t.Context(), repository, m.Digest, "anna"))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), o.Store, repository, m.Digest, "anna"))
 	}
 	requireList := func(within string, more bool, want ...string) {
 		t.Helper()

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1/v1test"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
 // family returns a base image and two children of it.
@@ -233,7 +234,7 @@ func TestImportReconvertsCollectedLayers(t *testing.T) {
 	f.push("team/base", "1", base)
 	f.run(Options{}, "team/base:1")
 	pushed := f.pull("team/base:1")
-	require.NoError(t, f.images.DeleteManifest(f.ctx, "team/base", pushed.digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(f.ctx, f.images, "team/base", pushed.digest, ""))
 	require.NoError(t, f.images.DeleteBlob(f.ctx, "team/base", pushed.manifest.Layers[0].Digest))
 
 	f.push("team/tool", "1", tool)

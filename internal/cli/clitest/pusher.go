@@ -128,7 +128,7 @@ func (p *Pusher) Image(repository, tag, by, layer string, subject *v1.Descriptor
 }
 
 func (p *Pusher) Delete(repository string, d v1.Descriptor, by string) {
-	require.NoError(p.T, p.Store.DeleteManifest(p.T.Context(), repository, d.Digest, by))
+	require.NoError(p.T, imagestest.DeleteManifest(p.T.Context(), p.Store, repository, d.Digest, by))
 }
 
 // TranscriptRules is the policy of the registries in the transcripts.

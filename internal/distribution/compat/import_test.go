@@ -142,7 +142,7 @@ func runModel(w *world, seed uint64) {
 
 		time.Sleep(time.Second)
 		if d := tags[tag]; d != "" && random.IntN(3) == 0 {
-			require.NoError(t, w.Images.DeleteManifest(t.Context(), app, d, ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), w.Images, app, d, ""))
 			present[d] = false
 			maps.DeleteFunc(tags, func(_ string, target digest.Digest) bool { return target == d })
 		}
@@ -300,7 +300,7 @@ func TestUnusedVolumeIsReportedUntilItIsImported(t *testing.T) {
 	_, err = importer.New(files, w.Images, importer.Options{}).Run(t.Context())
 	require.NoError(t, err)
 	require.False(t, isReported())
-	require.NoError(t, w.Images.DeleteManifest(t.Context(), app, d, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), w.Images, app, d, ""))
 	require.False(t, isReported())
 }
 
@@ -314,8 +314,8 @@ func TestDeletionWinsOverAnEarlierPendingPush(t *testing.T) {
 		retagged := w.pushNew("first", 2)
 		w.pushOld("unseen", 2)
 		time.Sleep(time.Second)
-		require.NoError(t, w.Images.DeleteManifest(t.Context(), app, copiedBack, ""))
-		require.NoError(t, w.Images.DeleteManifest(t.Context(), app, retagged, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), w.Images, app, copiedBack, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), w.Images, app, retagged, ""))
 
 		w.restart()
 		w.requireProblem(removable)

@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -330,7 +331,7 @@ func TestSharedContent(t *testing.T) {
 	f.requireConverted(i)
 
 	large := f.tags["large:1"]
-	require.NoError(t, i.DeleteManifest(t.Context(), "large", large, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), i, "large", large, ""))
 	collector := gc.New(i, gc.Options{})
 	for range 8 {
 		now = now.Add(26 * time.Hour)
@@ -360,7 +361,7 @@ func TestConversionAgain(t *testing.T) {
 	f.image(old, "app", "2", 100_000, "")
 	f.image(old, "app", "latest", 300, "")
 	f.image(old, "app", "1", 400, "")
-	require.NoError(t, i.DeleteTag(t.Context(), "app", "1", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), i, "app", "1", ""))
 	delete(f.tags, "app:1")
 	require.ErrorIs(t, upgrade.Check(t.Context(), s), upgrade.ErrNeeded)
 	_, err = run(t, s)

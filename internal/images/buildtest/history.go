@@ -314,7 +314,7 @@ func (h *History) rollBack() {
 func (h *History) deleteTag() {
 	if t := pick(h, h.Tags); t.Current() != nil && !t.Current().IsCache {
 		h.logf("delete the tag %s", t)
-		require.NoError(h.t, h.store.DeleteTag(h.t.Context(), t.Repository, t.Name, ""))
+		require.NoError(h.t, imagestest.DeleteTag(h.t.Context(), h.store, t.Repository, t.Name, ""))
 		t.set(nil)
 	}
 }
@@ -329,7 +329,7 @@ func (h *History) deleteManifest() {
 	})
 	if m != nil {
 		h.logf("delete %s@%s with %s", m.Repository, m.Digest, m.Images()[0].Image.Name)
-		require.NoError(h.t, h.store.DeleteManifest(h.t.Context(), m.Repository, m.Digest, ""))
+		require.NoError(h.t, imagestest.DeleteManifest(h.t.Context(), h.store, m.Repository, m.Digest, ""))
 		h.observe()
 	}
 }

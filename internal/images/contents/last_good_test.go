@@ -124,12 +124,12 @@ func TestSecondDamageKeepsTheNewerLine(t *testing.T) {
 
 func TestDamageRevivesNothing(t *testing.T) {
 	ctx := t.Context()
-	deleteImage := func(s *site) error { return s.DeleteManifest(ctx, "app", s.image, "") }
+	deleteImage := func(s *site) error { return imagestest.DeleteManifest(ctx, s, "app", s.image, "") }
 	for name, c := range map[string]struct {
 		remove                         func(*site) error
 		damagesManifest, keepsManifest bool
 	}{
-		"deleted tag":   {func(s *site) error { return s.DeleteTag(ctx, "app", "latest", "") }, true, true},
+		"deleted tag":   {func(s *site) error { return imagestest.DeleteTag(ctx, s, "app", "latest", "") }, true, true},
 		"deleted image": {deleteImage, true, false},
 		"moved tag of a deleted image": {func(s *site) error {
 			imagestest.PutImage(s.t, s.Store, "app", 3, "latest")

@@ -100,7 +100,7 @@ func TestUpdatedTableEqualsAFreshOne(t *testing.T) {
 		case action == 2:
 			imagestest.PutIndex(t, s, repository, "latest", imagestest.PutImage(t, s, repository, step))
 		case action == 3:
-			require.NoError(t, s.DeleteManifest(ctx, repository, own[0], "ann"))
+			require.NoError(t, imagestest.DeleteManifest(ctx, s, repository, own[0], "ann"))
 			deletable[repository] = own[1:]
 		case action == 4:
 			c.Reread()

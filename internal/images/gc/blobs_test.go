@@ -43,7 +43,7 @@ func deleteAtAge(t *testing.T, hours int, isIndex bool, rng *rand.Rand) *deletio
 		}
 	}
 	a.Pass(hours)
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", d.image.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", d.image.Digest, ""))
 	d.at = a.Now
 	return d
 }

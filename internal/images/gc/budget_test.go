@@ -64,7 +64,7 @@ func TestBudget(t *testing.T) {
 		"oldest go": {func(*budgeted) {}, "b0 b1"},
 		"unmatched": {func(b *budgeted) { b.build("ci/a", "v1"); b.build("ci/a"); b.build("shop", "b9") }, "b0 b1"},
 		"deleted": {func(b *budgeted) {
-			require.NoError(b.T, b.DeleteManifest(b.T.Context(), "ci/a", b.images[3].Digest, ""))
+			require.NoError(b.T, imagestest.DeleteManifest(b.T.Context(), b, "ci/a", b.images[3].Digest, ""))
 		}, "b0"},
 		"pushed again":    {func(b *budgeted) { b.Put("ci/a", b.images[0].Content, "b0") }, "b1 b2"},
 		"another key":     {func(b *budgeted) { b.rule.Newest = 4 }, "b0"},
@@ -156,7 +156,7 @@ func TestBudgetOfUntaggedImages(t *testing.T) {
 		b.build("ci/a", "buildcache")
 	}
 	orphan := b.build("ci/a")
-	require.NoError(t, b.DeleteManifest(t.Context(), "ci/a", imagestest.PutIndex(t, b.Store, "ci/a", "v1", orphan).Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), b, "ci/a", imagestest.PutIndex(t, b.Store, "ci/a", "v1", orphan).Digest, ""))
 	require.Empty(t, b.Retain(), "the period has not passed")
 	b.rule.Untagged = time.Hour
 	require.Equal(t, []string{string(b.images[0].Digest)}, b.Retain())

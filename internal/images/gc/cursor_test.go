@@ -20,7 +20,7 @@ func TestDeletedImageStaysListedAfterTheGraceIsShortened(t *testing.T) {
 	before := imagestest.Open(t, r.Groups, store.Options{Now: opt.Now}, opt)
 	require.NoError(t, gc.New(before, gc.Options{}).RecordGrace(t.Context()))
 	image := imagestest.PutImage(t, before, "app", 1, "1")
-	require.NoError(t, before.DeleteManifest(t.Context(), "app", image.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), before, "app", image.Digest, ""))
 
 	wasErased := false
 	for range 24 {

@@ -230,7 +230,7 @@ func (c *decisionCase) decide(way string) string {
 		err = collector.Evict(ctx, gc.Eviction{Repository: "r", Digest: c.image, By: "cache", SkipTrash: way == "evict now", MirroredAt: func(digest.Digest) format.Timestamp { return 0 }})
 	case "request":
 		if c.object == "orphan" {
-			err = c.DeleteManifest(ctx, "r", c.target, "")
+			err = imagestest.DeleteManifest(ctx, c, "r", c.target, "")
 		} else {
 			err = c.DeleteBlob(ctx, "r", c.target)
 		}

@@ -25,7 +25,7 @@ func TestPreviewNamesTheDigestTagThatGoes(t *testing.T) {
 			a.Put("r", m.Content, "fresh")
 		}
 	}
-	require.NoError(t, a.DeleteTag(t.Context(), "r", "exempt", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), a, "r", "exempt", ""))
 	_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "exempt"})
 	require.NoError(t, err)
 

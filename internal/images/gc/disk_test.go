@@ -66,7 +66,7 @@ func TestImmediateCollectionErasesFromTheDisk(t *testing.T) {
 		if round == 0 {
 			_, err = collector.Purge(ctx, gc.Purge{Repository: "r", Digest: digest.FromBytes(manifest)})
 		} else {
-			err = s.DeleteManifest(ctx, "r", digest.FromBytes(manifest), "")
+			err = imagestest.DeleteManifest(ctx, s, "r", digest.FromBytes(manifest), "")
 		}
 		require.NoError(t, err)
 		_, content = collect()

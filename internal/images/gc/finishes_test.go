@@ -36,7 +36,7 @@ func TestImmediateRunIgnoresLaterDeletions(t *testing.T) {
 		require.Less(t, len(deleted), 50, "the run does not end")
 		child := imagestest.PutImage(t, a.Store, "r", uint64(100*len(deleted)))
 		index := imagestest.PutIndex(t, a.Store, "r", fmt.Sprint(len(deleted)), child)
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", index.Digest, ""))
 		deleted = append(deleted, index)
 	}
 	churn(gc.Decision{})
@@ -97,7 +97,7 @@ func newFaultySite(t *testing.T, groups ...uint32) *faultySite {
 		content := imagestest.Image(t, imagestest.PutBlob(t, s.Store, repository, []byte(repository)), nil, layer)
 		s.live = imagestest.Put(t, s.Store, repository, content, "1")
 		if repository != "live" {
-			require.NoError(t, s.DeleteManifest(t.Context(), repository, s.live.Digest, ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), s, repository, s.live.Digest, ""))
 			s.garbage = append(s.garbage, layer.Digest)
 		}
 	}

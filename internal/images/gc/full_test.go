@@ -43,10 +43,10 @@ func (s *fullStore) Write(ctx context.Context, group uint32, key string, w kv.Wr
 // disk.
 var freeSpace = map[string]func(t *testing.T, s *images.Store, m *db.Manifest, blob digest.Digest, upload string) error{
 	"delete tag": func(t *testing.T, s *images.Store, _ *db.Manifest, _ digest.Digest, _ string) error {
-		return s.DeleteTag(t.Context(), "r", "v1", "")
+		return imagestest.DeleteTag(t.Context(), s, "r", "v1", "")
 	},
 	"delete manifest": func(t *testing.T, s *images.Store, m *db.Manifest, _ digest.Digest, _ string) error {
-		return s.DeleteManifest(t.Context(), "r", m.Digest, "")
+		return imagestest.DeleteManifest(t.Context(), s, "r", m.Digest, "")
 	},
 	"delete blob": func(t *testing.T, s *images.Store, _ *db.Manifest, blob digest.Digest, _ string) error {
 		return s.DeleteBlob(t.Context(), "r", blob)
@@ -130,7 +130,7 @@ func TestCollectGoesOnIfRetentionFindsNoSpace(t *testing.T) {
 	s := imagestest.NewStore(t, full, db.Options{Now: func() time.Time { return now }})
 	deleted := imagestest.PutImage(t, s, "r", 1, "v1")
 	imagestest.PutImage(t, s, "r", 2, "v2")
-	require.NoError(t, s.DeleteManifest(t.Context(), "r", deleted.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", deleted.Digest, ""))
 	s.DB().SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "recent", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"*"}, Pushed: time.Minute}}})
 	now = now.Add(time.Hour)
 

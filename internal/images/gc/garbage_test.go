@@ -25,8 +25,8 @@ func TestGarbage(t *testing.T) {
 	imagestest.PutImage(t, a.Store, "other", 3, "v3")
 	imagestest.PutBlob(t, a.Store, "r", imagestest.Random(5000, 9))
 	require.Zero(t, garbage())
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", deleted.Digest, ""))
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", shared.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", deleted.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", shared.Digest, ""))
 	a.Advance(90 * time.Minute)
 	want := gc.Garbage{Blobs: 3, Bytes: 1100 + 5000 + deleted.Size + shared.Size}
 	require.Equal(t, want, garbage())

@@ -374,7 +374,7 @@ func (h *holdsHistory) step() {
 		require.NoError(t, h.StorePulls(ctx))
 		x.pulled = m.era
 	case 13:
-		if err := h.DeleteManifest(ctx, "r", x.Digest, ""); err == nil {
+		if err := imagestest.DeleteManifest(ctx, h, "r", x.Digest, ""); err == nil {
 			t.Logf("delete %.14s", x.Digest)
 			m.remove(x.Digest)
 		} else {

@@ -24,7 +24,7 @@ func TestConcurrentRemovalsOfSharedBlobs(t *testing.T) {
 			if repository == "b" && seed%4 == 0 {
 				kept = append(kept, m)
 			} else {
-				require.NoError(t, a.DeleteManifest(t.Context(), repository, m.Digest, ""))
+				require.NoError(t, imagestest.DeleteManifest(t.Context(), a, repository, m.Digest, ""))
 			}
 		}
 	}

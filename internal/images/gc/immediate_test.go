@@ -28,7 +28,7 @@ func TestReviewNow(t *testing.T) {
 		index := imagestest.PutIndex(t, a.Store, "r", "index", child)
 		awaited := imagestest.PutBlob(t, a.Store, "r", imagestest.Random(300_000, 4)) // a blob whose manifest may still be pushed
 		a.Advance(time.Minute)
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", index.Digest, ""))
 		before := a.Keys("chunk:")
 
 		dry := imagestest.RunGC(t, a.Store, gc.RunOptions{DryRun: true, Now: true})

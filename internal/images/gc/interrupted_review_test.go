@@ -45,7 +45,7 @@ func TestCanceledCollectionLeavesNoPin(t *testing.T) {
 		content, err := json.Marshal(registrytest.IndexOf(v1.Descriptor{MediaType: child.MediaType, Digest: child.Digest, Size: child.Size}))
 		require.NoError(t, err)
 		index := imagestest.Put(t, a.Store, "r", content, "v1")
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", index.Digest, ""))
 
 		ctx, cancel := context.WithCancel(t.Context())
 		canceling := &cancelingStore{Store: mem, cancel: cancel}

@@ -35,7 +35,7 @@ func TestConditionalWritesStayListed(t *testing.T) {
 			for at, ended := int64(1), false; !ended; at += imagestest.Stride(1) {
 				a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 				m := imagestest.PutImage(t, a.Store, "r", 1, "v1", "latest")
-				require.NoError(t, a.DeleteTag(t.Context(), "r", "v1", ""))
+				require.NoError(t, imagestest.DeleteTag(t.Context(), a, "r", "v1", ""))
 				a.Advance(time.Hour)
 				storage := imagestest.NewInterrupted(a.Groups)
 				s := a.Another(storage)

@@ -43,7 +43,7 @@ func TestDeletionWithTombstoneInOneGroupIsFinished(t *testing.T) {
 	for _, group := range a.Groups.Groups() {
 		m := imagestest.PutImage(t, a.Store, "r", uint64(group), "v1")
 		groups.group.Store(group)
-		require.Error(t, killed.DeleteManifest(t.Context(), "r", m.Digest, "ann"))
+		require.Error(t, imagestest.DeleteManifest(t.Context(), killed, "r", m.Digest, "ann"))
 
 		for range 6 {
 			a.Advance(9 * time.Hour)

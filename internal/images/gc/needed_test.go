@@ -60,7 +60,7 @@ func TestImmediateRunReadsNoLayerOfAnExistingImage(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	imagestest.PutImage(t, a.Store, "kept", 1, "v1")
 	deleted := imagestest.PutImage(t, a.Store, "deleted", 2, "v1")
-	require.NoError(t, a.DeleteManifest(t.Context(), "deleted", deleted.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "deleted", deleted.Digest, ""))
 	var keys []string
 	a.Groups.Count = func(_, key string) { keys = append(keys, key) }
 	result := imagestest.RunGC(t, a.Store, gc.RunOptions{Now: true})

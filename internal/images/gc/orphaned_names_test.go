@@ -42,10 +42,10 @@ func TestKilledRegistryLeavesNoStrayTags(t *testing.T) {
 			return err
 		},
 		"delete manifest": func(ctx context.Context, s *images.Store, m *db.Manifest) error {
-			return s.DeleteManifest(ctx, "r", m.Digest, "")
+			return imagestest.DeleteManifest(ctx, s, "r", m.Digest, "")
 		},
 		"delete tag": func(ctx context.Context, s *images.Store, _ *db.Manifest) error {
-			return s.DeleteTag(ctx, "r", "v1", "")
+			return imagestest.DeleteTag(ctx, s, "r", "v1", "")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

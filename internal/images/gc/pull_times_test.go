@@ -43,7 +43,7 @@ func TestPullTimeEndsWithTheErasure(t *testing.T) {
 	purged := pushAndPull(a, 3)
 	collectNextDay(a)
 	collectNextDay(a)
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", deleted.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", deleted.Digest, ""))
 	purgeImage(a, purged)
 	a.Pass(1)
 	require.True(t, hasPullTime(a, deleted), "it can be undeleted")

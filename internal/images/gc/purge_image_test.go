@@ -28,7 +28,7 @@ func signedIndex(t *testing.T, s *images.Store) []*db.Manifest {
 	index := imagestest.PutIndex(t, s, "r", "v1", platform)
 	sbom := imagestest.Attach(t, s, "r", platform, "sbom")
 	deleted := imagestest.Attach(t, s, "r", index, "provenance")
-	require.NoError(t, s.DeleteManifest(t.Context(), "r", deleted.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", deleted.Digest, ""))
 	return []*db.Manifest{
 		index, platform, sbom, deleted, imagestest.Attach(t, s, "r", sbom, "signature"),
 		imagestest.Sign(t, s, "r", index, ".att", 2), imagestest.Sign(t, s, "r", index, ".att", 3),
@@ -99,7 +99,7 @@ func TestPurgeKeepsWhatOthersHold(t *testing.T) {
 		imagestest.RequireComplete(t, a.Store, "r", m)
 	}
 
-	require.NoError(t, a.DeleteTag(t.Context(), "r", "amd64", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), a, "r", "amd64", ""))
 	done, err = operatorPurge(t, a.Store, index)
 	require.NoError(t, err)
 	require.Equal(t, []digest.Digest{tagged.Digest}, done.Children)

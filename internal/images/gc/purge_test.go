@@ -170,7 +170,7 @@ func TestPurgedAfterDeletion(t *testing.T) {
 		_, err := a.Mount(t.Context(), "other", "r", layer.Digest, "")
 		require.NoError(t, err)
 		a.Advance(2 * gc.PendingUseTimeout)
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 		require.NoError(t, a.DeleteBlob(t.Context(), "r", layer.Digest))
 		rehearsal := images.Undelete{Repository: "r", Digest: m.Digest, DryRun: true}
 		_, err = a.Undelete(t.Context(), rehearsal)
@@ -199,7 +199,7 @@ func TestPurgeWithConcurrentPush(t *testing.T) {
 			a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 			m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
 			if deleted {
-				require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+				require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 			}
 			a.Advance(2 * gc.PendingUseTimeout)
 			storage := imagestest.NewInterrupted(a.Groups)
@@ -278,7 +278,7 @@ func TestPurgeNamesTheBlobsThatMustWait(t *testing.T) {
 func TestPurgeOfAnErasedManifest(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	m := imagestest.PutImage(t, a.Store, "r", 1)
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 	a.Pass(imagestest.Long)
 	require.NoError(t, a.CheckNotPurged(t.Context(), "r", m.Digest))
 

@@ -60,7 +60,7 @@ func TestFreeQuota(t *testing.T) {
 		// Another team has deleted an image with the same layers, and has then deleted the layers
 		// too.
 		other := imagestest.PutImage(t, a.Store, "other", 1, "1")
-		require.NoError(t, a.DeleteManifest(t.Context(), "other", other.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "other", other.Digest, ""))
 		for _, blob := range other.Document().Blobs() {
 			require.NoError(t, a.DeleteBlob(t.Context(), "other", blob.Digest))
 		}

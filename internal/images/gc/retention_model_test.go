@@ -184,7 +184,7 @@ func (h *retentionHistory) step() error {
 		h.Put("r", tag.image.Content, attached)
 		imagestest.Sign(h.T, h.Store, "r", tag.image, ".sig", 100+tag.seed)
 	case name != immutableTag:
-		require.NoError(h.T, h.DeleteTag(h.T.Context(), "r", name, "anna"))
+		require.NoError(h.T, imagestest.DeleteTag(h.T.Context(), h, "r", name, "anna"))
 		h.Advance(time.Second)
 		return h.restore(name, tag)
 	}
@@ -298,7 +298,7 @@ func (h *retentionHistory) collect() error {
 	}
 	for _, name := range deleted { // restoring an image also restores its other tags
 		if _, known := h.tags[name]; !known && h.digestOf(name) != "" {
-			require.NoError(h.T, h.DeleteTag(h.T.Context(), "r", name, "anna"))
+			require.NoError(h.T, imagestest.DeleteTag(h.T.Context(), h, "r", name, "anna"))
 			delete(h.expired, name)
 		}
 	}

@@ -289,7 +289,7 @@ func TestDigestTagGoesWithItsImage(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, before, imagestest.TagsOf(t, a.Store, "r"))
 
-			require.NoError(t, a.DeleteManifest(t.Context(), "r", image.Digest, ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", image.Digest, ""))
 			a.Pass(imagestest.Long)
 			require.Len(t, slices.Collect(a.Existing("manifest:")), 1)
 		}
@@ -307,7 +307,7 @@ func TestCollectNowSparesExpiredTagOfPlatform(t *testing.T) {
 		index := imagestest.PutIndex(t, a.Store, "r", "1", platform)
 		a.Advance(2 * time.Hour)
 		require.Equal(t, []string{"1-amd64"}, a.Retain())
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", index.Digest, ""))
 
 		_, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true, IncludeExpired: includeExpired})
 		require.NoError(t, err)
@@ -315,7 +315,7 @@ func TestCollectNowSparesExpiredTagOfPlatform(t *testing.T) {
 			_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "1-amd64"})
 			require.NoError(t, err)
 			imagestest.RequireComplete(t, a.Store, "r", platform)
-			require.NoError(t, a.DeleteTag(t.Context(), "r", "1-amd64", ""))
+			require.NoError(t, imagestest.DeleteTag(t.Context(), a, "r", "1-amd64", ""))
 			a.Pass(imagestest.Long)
 		}
 		require.Empty(t, slices.Collect(a.Existing("manifest:")))
@@ -434,7 +434,7 @@ func TestUntaggedPlatforms(t *testing.T) {
 	deleted := imagestest.PutIndex(t, a.Store, "r", "v2", imagestest.PutImage(t, a.Store, "r", 2))
 	a.Advance(2 * imagestest.Day)
 	imagestest.PutImage(t, a.Store, "r", 3, "v3")
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", deleted.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", deleted.Digest, ""))
 	require.Equal(t, []string{string(platform.Digest), "v1"}, a.Retain())
 	done := imagestest.RunGC(t, a.Store, gc.RunOptions{Now: true})
 	require.Equal(t, 2, done.RemovedManifests)
@@ -514,7 +514,7 @@ func TestPeriodsCountFromImport(t *testing.T) {
 		require.NoError(t, err)
 	}
 	a.Advance(10 * imagestest.Day)
-	require.NoError(t, a.DeleteTag(t.Context(), "r", "restored", "anna"))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), a, "r", "restored", "anna"))
 	_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "restored", By: "anna"})
 	require.NoError(t, err)
 	a.Advance(19 * imagestest.Day)

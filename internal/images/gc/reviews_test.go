@@ -61,7 +61,7 @@ func TestReviewOfAllKindsOfImages(t *testing.T) {
 			shared, own := imagestest.PutImage(t, a.Store, "r", 1), imagestest.PutImage(t, a.Store, "r", 2)
 			kept := imagestest.PutIndex(t, a.Store, "r", "kept", imagestest.PutIndex(t, a.Store, "r", "inner", shared))
 			inner := imagestest.PutIndex(t, a.Store, "r", "unnamed", own)
-			require.NoError(t, a.DeleteTag(t.Context(), "r", "unnamed", ""))
+			require.NoError(t, imagestest.DeleteTag(t.Context(), a, "r", "unnamed", ""))
 			gone := imagestest.PutIndex(t, a.Store, "r", "gone", inner, shared)
 			return made{kept: []*db.Manifest{kept, shared}, gone: []*db.Manifest{gone, inner, own}, blobs: []digest.Digest{digest.FromBytes(imagestest.Random(1000, 1_000_002))}}
 		},
@@ -87,7 +87,7 @@ func TestReviewOfAllKindsOfImages(t *testing.T) {
 			for _, x := range append(m.kept, m.gone...) {
 				imagestest.RequireComplete(t, a.Store, "r", x)
 			}
-			require.NoError(t, a.DeleteManifest(t.Context(), "r", m.gone[0].Digest, ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.gone[0].Digest, ""))
 			a.Pass(2)
 			_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.gone[0].Digest})
 			require.NoError(t, err)
@@ -96,7 +96,7 @@ func TestReviewOfAllKindsOfImages(t *testing.T) {
 				imagestest.RequireComplete(t, a.Store, "r", x)
 			}
 			for _, x := range m.gone {
-				if err := a.DeleteManifest(t.Context(), "r", x.Digest, ""); err != nil {
+				if err := imagestest.DeleteManifest(t.Context(), a, "r", x.Digest, ""); err != nil {
 					require.ErrorIs(t, err, images.ErrManifestUnknown)
 				}
 			}
@@ -139,7 +139,7 @@ func TestReviewOfADeletionCostsTheDeletion(t *testing.T) {
 		}
 		a.Pass(10) // let the initial reviews of the pushes finish
 		for i := range deleted {
-			require.NoError(t, a.DeleteManifest(t.Context(), "r", digests[i*count/deleted], ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", digests[i*count/deleted], ""))
 		}
 		a.Groups.Mu.Lock()
 		a.Groups.Count = func(op, _ string) {

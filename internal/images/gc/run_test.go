@@ -36,7 +36,7 @@ func TestReviewRemovesUnreferencedObjects(t *testing.T) {
 		_, err := a.Blob(t.Context(), "r", orphan.Digest)
 		require.ErrorIs(t, err, images.ErrBlobUnknown, "no manifest ever used it")
 
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", gone, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", gone, ""))
 		a.Pass(2)
 		imagestest.ReadBlob(t, a.Store, "r", digest.FromBytes(own)) // the blob is kept, so that the image can be undeleted
 		total := a.Pass(imagestest.Long)
@@ -110,7 +110,7 @@ func TestReviewOfIndexesAndReferrers(t *testing.T) {
 		return there
 	}
 	require.Equal(t, []bool{true, true, true, true, true, true, true}, all())
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", list.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", list.Digest, ""))
 	a.Pass(3 * imagestest.Long)
 	require.Equal(t, []bool{false, true, true, false, false, false, true}, all(), "the child and the referrers of deleted manifests are removed too")
 	refs, _, err := a.Referrers(t.Context(), "r", list.Digest, "", "", 10)
@@ -174,7 +174,7 @@ func TestReviewCostDependsOnChanges(t *testing.T) {
 		}
 		a.Pass(imagestest.Long)
 		for i := range 5 {
-			require.NoError(t, a.DeleteManifest(t.Context(), "r", imagestest.PutImage(t, a.Store, "r", uint64(i)).Digest, ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", imagestest.PutImage(t, a.Store, "r", uint64(i)).Digest, ""))
 		}
 		a.Groups.Mu.Lock()
 		a.Groups.Count = func(op, _ string) {

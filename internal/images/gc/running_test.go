@@ -262,7 +262,7 @@ func TestFreeingSpaceLeavesARunningImageRestorable(t *testing.T) {
 	reportRunning(t, a.Store, "1", string(leaked.Digest))
 	a.Advance(imagestest.Day)
 	for _, m := range []*db.Manifest{index, unused, leaked} {
-		require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, "anna"))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, "anna"))
 	}
 	c := gc.New(a.Store, gc.Options{})
 	_, err := c.FreeQuota(t.Context(), []string{"r"}, time.Time{})
@@ -286,7 +286,7 @@ func TestRunningPlatformOutlivesItsIndex(t *testing.T) {
 	platform := imagestest.PutImage(t, a.Store, "r", 1)
 	index := imagestest.PutIndex(t, a.Store, "r", "1", platform)
 	reportRunning(t, a.Store, string(platform.Digest))
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, "anna"))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", index.Digest, "anna"))
 	a.Pass(imagestest.Long)
 	imagestest.RequireComplete(t, a.Store, "r", platform)
 
@@ -313,7 +313,7 @@ func TestDeletedRunningImageStaysRestorable(t *testing.T) {
 				deleteAndWait := func() {
 					var err error
 					if removed == "image" {
-						err = a.DeleteManifest(t.Context(), "r", index.Digest, "anna")
+						err = imagestest.DeleteManifest(t.Context(), a, "r", index.Digest, "anna")
 					} else {
 						_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r", By: "anna"})
 					}

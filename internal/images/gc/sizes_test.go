@@ -46,7 +46,7 @@ func TestSizesAgree(t *testing.T) {
 	imagestest.Attach(t, a.Store, "r", child, "sbom")
 	before, _ := measure(2, 6)
 
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", index.Digest, ""))
 	used, unused := measure(1, 1)
 	size = imageSize(t, a.Store, kept.Digest)
 	require.Equal(t, size, used)
@@ -78,7 +78,7 @@ func TestPartialIndex(t *testing.T) {
 	size := imageSize(t, a.Store, index.Digest)
 	require.Equal(t, index.Size+child.Size+1100, size)
 
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", index.Digest, ""))
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "1"})
 	require.NoError(t, err)
 	require.Empty(t, a.Fsck(false))

@@ -20,7 +20,7 @@ func TestAllTagsExistAgreesWithSingleReads(t *testing.T) {
 			m := imagestest.PutImage(t, s, repository, random.Uint64N(6), tag)
 			reviews = append(reviews, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: m.Digest})
 			if random.IntN(4) == 0 {
-				require.NoError(t, s.DeleteTag(t.Context(), repository, tag, ""))
+				require.NoError(t, imagestest.DeleteTag(t.Context(), s, repository, tag, ""))
 			}
 		}
 		got := s.DB().AllTagsExist(t.Context(), reviews)

@@ -129,7 +129,7 @@ func TestCheckFindsDamage(t *testing.T) {
 		{name: "a layer", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.BlobKey(s.layer.Digest)) },
 			want: func(s *stock) []string { return []string{"missing layer " + at(s.image.Digest)} },
 			wayOut: func(t *testing.T, s *stock) {
-				require.NoError(t, s.DeleteManifest(t.Context(), "r", s.image.Digest, ""))
+				require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", s.image.Digest, ""))
 			}},
 		{name: "a layer and its membership", damage: func(t *testing.T, s *stock) {
 			s.Groups.Lose(t, db.BlobKey(s.layer.Digest))
@@ -144,12 +144,12 @@ func TestCheckFindsDamage(t *testing.T) {
 				config, layer := digest.FromBytes(imagestest.Random(100, 2)), digest.FromBytes(imagestest.Random(1000, 1_000_002))
 				return []string{"missing manifest " + at(s.index.Digest), "name without manifest " + at(s.child.Digest), "leftover of a quota " + at(s.child.Digest), "forgotten garbage " + at(config), "forgotten garbage " + at(layer)}
 			}, wayOut: func(t *testing.T, s *stock) {
-				require.NoError(t, s.DeleteManifest(t.Context(), "r", s.index.Digest, ""))
+				require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", s.index.Digest, ""))
 			}},
 		{name: "an image", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.ManifestKey("r", s.image.Digest)) },
 			want: func(s *stock) []string {
 				return []string{"tag without manifest r:v1", "name without manifest " + at(s.image.Digest), "leftover of a quota " + at(s.image.Digest), "forgotten garbage " + at(s.layer.Digest), "forgotten garbage " + at(s.config.Digest)}
-			}, wayOut: func(t *testing.T, s *stock) { require.NoError(t, s.DeleteTag(t.Context(), "r", "v1", "")) }},
+			}, wayOut: func(t *testing.T, s *stock) { require.NoError(t, imagestest.DeleteTag(t.Context(), s, "r", "v1", "")) }},
 		{name: "the content of a manifest", damage: func(_ *testing.T, s *stock) {
 			big := imagestest.Image(s.T, s.config, func(m *v1.Manifest) { m.Annotations = map[string]string{"a": strings.Repeat("b", 100_000)} }, s.layer)
 			s.Put("r", big, "big")
@@ -161,7 +161,7 @@ func TestCheckFindsDamage(t *testing.T) {
 		}, wayOut: func(t *testing.T, s *stock) {
 			got, err := s.Tag(t.Context(), "r", "big")
 			require.NoError(t, err)
-			require.NoError(t, s.DeleteManifest(t.Context(), "r", got.Digest, ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", got.Digest, ""))
 		}},
 		{name: "a quarantined manifest", damage: func(t *testing.T, s *stock) {
 			rec, err := s.DB().Records().Read(t.Context(), db.ManifestKey("r", s.image.Digest))
@@ -171,7 +171,7 @@ func TestCheckFindsDamage(t *testing.T) {
 		}, want: func(s *stock) []string {
 			return []string{"unreadable manifest " + at(s.image.Digest)}
 		}, wayOut: func(t *testing.T, s *stock) {
-			require.NoError(t, s.DeleteManifest(t.Context(), "r", s.image.Digest, ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "r", s.image.Digest, ""))
 		}},
 		{name: "a layer that has just been pushed", damage: func(t *testing.T, s *stock) {
 			layer := imagestest.PutBlob(t, s.Store, "r", imagestest.Random(70_000, 7))

@@ -54,7 +54,7 @@ func TestCheckOfAHealthyRegistry(t *testing.T) {
 func TestCheckDuringAnUndelete(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 	a.Advance(5 * time.Hour)
 	records := a.DB().Records()
 	rec, err := records.Read(t.Context(), db.ManifestKey("r", m.Digest))
@@ -89,7 +89,7 @@ func TestCheckWhileAnImageIsDeleted(t *testing.T) {
 			a.Groups.Count = func(op, key string) { // stop when the tag is deleted but the manifest is not yet
 				a.Groups.Down[1] = op == "write" && key == db.TagsList("r")
 			}
-			require.Error(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+			require.Error(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 			a.Groups.Count = nil
 			a.Groups.Start(1)
 			return nil
@@ -124,7 +124,7 @@ func TestCheckOfATagWhoseManifestIsDeleted(t *testing.T) {
 	records := a.DB().Records()
 	tag, err := records.Read(t.Context(), db.TagKey("r", "v1"))
 	require.NoError(t, err)
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", m.Digest, ""))
 	tag.Timestamp = records.Now()
 	require.NoError(t, records.Append(t.Context(), db.TagsList("r"), format.Add("v1", tag.Timestamp)))
 	require.NoError(t, records.Write(t.Context(), tag))
@@ -135,7 +135,7 @@ func TestCheckOfATagWhoseManifestIsDeleted(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, a.DeleteBlob(t.Context(), "r", references[0].Digest))
 	require.Contains(t, problemsOf(a), "tag without manifest")
-	require.NoError(t, a.DeleteTag(t.Context(), "r", "v1", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), a, "r", "v1", ""))
 	require.NotContains(t, problemsOf(a), "tag without manifest")
 }
 
@@ -144,7 +144,7 @@ func TestCheckOfATagWhoseManifestIsDeleted(t *testing.T) {
 func TestCheckToleratesAnUnlistedTagAfterAnUndelete(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	imagestest.PutImage(t, a.Store, "r", 1, "v1")
-	require.NoError(t, a.DeleteTag(t.Context(), "r", "v1", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), a, "r", "v1", ""))
 	a.Advance(5 * time.Hour)
 	_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1"})
 	require.NoError(t, err)

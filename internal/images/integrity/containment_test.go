@@ -83,7 +83,7 @@ func TestUndeleteWorksWhileTheBlocksAreDamaged(t *testing.T) {
 	ctx := t.Context()
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	image := imagestest.PutImage(t, a.Store, "app", 1, "1")
-	require.NoError(t, a.DeleteManifest(ctx, "app", image.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(ctx, a, "app", image.Digest, ""))
 	require.NoError(t, a.Block(ctx, denylist.Entry{Image: "docker.io/library/bad"}))
 	a.Groups.FlipLastBit(db.BlocksList)
 

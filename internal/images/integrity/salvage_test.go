@@ -78,7 +78,7 @@ func TestPushesWorkWhileEveryListIsDamaged(t *testing.T) {
 	imagestest.PutImage(t, a.Store, "app", 1, "2")
 	imagestest.PutImage(t, a.Store, "other", 1, "1")
 	second := imagestest.PutImage(t, a.Store, "app", 2, "3")
-	require.NoError(t, a.DeleteManifest(t.Context(), "app", second.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "app", second.Digest, ""))
 	_, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
 	require.ErrorIs(t, err, store.ErrSkipped)
 	imagestest.RequireComplete(t, a.Store, "app", first)
@@ -118,7 +118,7 @@ func TestErasureWaitsForTheRepairOfALoss(t *testing.T) {
 	imagestest.PutBlob(t, a.Store, "old", []byte("layer"))
 	kept := a.Put("app", imagestest.Image(t, layer, nil), "1")
 	deleted := a.Put("old", imagestest.Image(t, layer, nil), "1")
-	require.NoError(t, a.DeleteManifest(ctx, "old", deleted.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(ctx, a, "old", deleted.Digest, ""))
 	const listed, revoked = "1111111111111111", "2222222222222222"
 	for _, id := range []string{listed, revoked} {
 		require.NoError(t, a.DB().Records().Save(ctx, "token:"+id, fmt.Appendf(nil, `{"hash":%q}`, id)))

@@ -203,7 +203,7 @@ func TestResultIsCollectedWithItsManifest(t *testing.T) {
 	f.Pass(30)
 	require.Empty(t, f.Fsck(false))
 
-	require.NoError(t, f.DeleteManifest(t.Context(), "app", f.image, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), f, "app", f.image, ""))
 	f.Pass(1)
 	_, err := f.Undelete(t.Context(), images.Undelete{Repository: "app", Digest: f.image})
 	require.NoError(t, err)
@@ -211,7 +211,7 @@ func TestResultIsCollectedWithItsManifest(t *testing.T) {
 	require.Len(t, report.Packages, result.Summary.Packages)
 
 	require.NoError(t, f.scans.Fail(t.Context(), "app", f.image, "reason"))
-	require.NoError(t, f.DeleteManifest(t.Context(), "app", f.image, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), f, "app", f.image, ""))
 	f.Pass(30)
 	result, _ = f.read(f.image)
 	require.Zero(t, result)
@@ -260,7 +260,7 @@ func TestFsckRemovesAnOrphanedResult(t *testing.T) {
 	records := f.DB().Records()
 	rec, err := records.Read(t.Context(), db.ScanKey("app", f.image))
 	require.NoError(t, err)
-	require.NoError(t, f.DeleteManifest(t.Context(), "app", f.image, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), f, "app", f.image, ""))
 	f.Pass(30)
 	rec.Timestamp = records.Now()
 	require.NoError(t, records.Write(t.Context(), rec))

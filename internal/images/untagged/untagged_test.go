@@ -202,7 +202,7 @@ func TestCleanupIsUndoneAsAWholeOrFreesItsQuota(t *testing.T) {
 	for range db.MaxHistory + 10 {
 		imagestest.PutIndex(t, r.Store, app, "latest", r.push())
 	}
-	require.NoError(t, r.DeleteManifest(t.Context(), app, other.Digest, "bob"))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), r, app, other.Digest, "bob"))
 	before := r.list()
 	reasons := r.reasons()
 	require.Equal(t, "latest", before.Images[58].FormerTag)

@@ -43,7 +43,7 @@ func TestSpace(t *testing.T) {
 		imagestest.PutImage(t, s, "team/b", uint64(10+parts), "own")
 		list, _ = measured("team/b", true)
 		require.GreaterOrEqual(t, list[0].Unique, 1100+m)
-		require.NoError(t, s.DeleteManifest(t.Context(), "team/b", imagestest.PutImage(t, s, "team/b", uint64(10+parts)).Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "team/b", imagestest.PutImage(t, s, "team/b", uint64(10+parts)).Digest, ""))
 		unused += 1100 // until its blobs are collected
 	}
 	_, _, fits, err := usage.New(s).SpaceInParts(t.Context(), "", false, 1, 2)
@@ -79,7 +79,7 @@ func TestSpaceMatchesQuotaUsage(t *testing.T) {
 	imagestest.PutBlob(t, a.Store, "team/a", imagestest.Random(1000, 1_000_002)) // the same blob as in the other images
 	imagestest.PutBlob(t, a.Store, "other", imagestest.Random(7000, 4))
 	same(5000)
-	require.NoError(t, a.DeleteManifest(t.Context(), "team/a", deleted.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "team/a", deleted.Digest, ""))
 	same(6100)
 	for _, hours := range []int{4, 4, 4} {
 		a.Pass(hours)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 )
 
@@ -86,7 +87,7 @@ func TestFailbackNamesRepositoriesThatSourceLacks(t *testing.T) {
 	first.push("shop/unreplicated", "v1")
 	_, err := follow.Promote(ctx, second.Store, "hq", follow.Selection{})
 	require.NoError(t, err)
-	require.NoError(t, second.DeleteManifest(ctx, "shop/deleted", deleted.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(ctx, second, "shop/deleted", deleted.Digest, ""))
 
 	back := first.follow(second, selectShop)
 	changed, localOnly, err := back.Failback(ctx, follow.Selection{})

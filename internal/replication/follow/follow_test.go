@@ -79,7 +79,7 @@ func TestFollowedRepositoryHasOneWriter(t *testing.T) {
 	_, removeRepository := local.RemoveRepository(ctx, images.RemoveRepository{Repository: "app"})
 	for _, err := range []error{
 		put, removeImage, removeRepository,
-		local.DeleteTag(ctx, "app", "v1", "alice"), local.DeleteManifest(ctx, "app", m.Digest, ""), local.DeleteBlob(ctx, "app", m.Digest),
+		imagestest.DeleteTag(ctx, local, "app", "v1", "alice"), imagestest.DeleteManifest(ctx, local, "app", m.Digest, ""), local.DeleteBlob(ctx, "app", m.Digest),
 	} {
 		require.ErrorIs(t, err, images.ErrDenied)
 		require.ErrorContains(t, err, "app follows app at "+source.url)
@@ -109,7 +109,7 @@ func TestResumeFetchesLostContent(t *testing.T) {
 		imagestest.PutIndex(t, source.Store, "app", "v1", child, lostChild)
 		keep := func(o *follow.Options) { o.Deletions = false }
 		pass(t, local.follow(source, keep))
-		require.NoError(t, source.DeleteManifest(ctx, "app", deleted.Digest, ""))
+		require.NoError(t, imagestest.DeleteManifest(ctx, source, "app", deleted.Digest, ""))
 		layer := child.Document().Layers[0].Digest
 		for _, key := range []string{
 			db.BlobKey(layer), db.BlobKey(deleted.Document().Layers[0].Digest),
@@ -173,7 +173,7 @@ func TestIndexIsCopiedWithThePlatformsThatTheSourceHas(t *testing.T) {
 		require.Contains(t, told(f.Pass(t.Context())), "tag hollow: the source has none of the images")
 		require.Equal(t, map[string]digest.Digest{"app:v1": index.Digest}, local.tags())
 
-		require.NoError(t, source.DeleteTag(t.Context(), "app", "hollow", ""))
+		require.NoError(t, imagestest.DeleteTag(t.Context(), source, "app", "hollow", ""))
 		source.intercept(nil)
 		local.clock.advance(time.Hour)
 		pass(t, f)
@@ -188,8 +188,8 @@ func TestDeletionsAreOptIn(t *testing.T) {
 		source.push("app", "stays")
 		keeping := local.follow(source, func(o *follow.Options) { o.Deletions = false })
 		pass(t, keeping)
-		require.NoError(t, source.DeleteTag(ctx, "app", "untagged", ""))
-		require.NoError(t, source.DeleteManifest(ctx, "app", deleted.Digest, ""))
+		require.NoError(t, imagestest.DeleteTag(ctx, source, "app", "untagged", ""))
+		require.NoError(t, imagestest.DeleteManifest(ctx, source, "app", deleted.Digest, ""))
 		require.Equal(t, 2, pass(t, keeping).Kept)
 		require.Len(t, local.tags(), 3)
 
@@ -216,7 +216,7 @@ func TestPurgedImageIsNotCopiedAgain(t *testing.T) {
 		imagestest.Put(t, source.Store, "app", leaked.Content, "again")
 		require.Contains(t, fmt.Sprint(f.Pass(t.Context()).Details), "was purged")
 		require.False(t, local.has("app", leaked.Digest), "a new tag does not bring it back")
-		require.NoError(t, source.DeleteTag(t.Context(), "app", "again", ""))
+		require.NoError(t, imagestest.DeleteTag(t.Context(), source, "app", "again", ""))
 
 		fixed := source.push("app", "leaked")
 		pass(t, f)
@@ -231,7 +231,7 @@ func TestUndeletePausesTag(t *testing.T) {
 		f := local.follow(source)
 		pass(t, f)
 		before := local.tags()
-		require.NoError(t, source.DeleteManifest(ctx, "app", before["app:v0"], ""))
+		require.NoError(t, imagestest.DeleteManifest(ctx, source, "app", before["app:v0"], ""))
 		source.push("app", "v1")
 		pass(t, f)
 		local.clock.advance(23 * time.Hour)
@@ -260,7 +260,7 @@ func TestUnusualChangesNeedConfirmation(t *testing.T) {
 		pass(t, local.follow(source))
 		deleteTags := func(from, to int) {
 			for i := from; i < to; i++ {
-				require.NoError(t, source.DeleteTag(ctx, "app", fmt.Sprint("v", i), ""))
+				require.NoError(t, imagestest.DeleteTag(ctx, source, "app", fmt.Sprint("v", i), ""))
 			}
 		}
 		source.pushMany("app", 4)

@@ -117,7 +117,7 @@ func TestMovesAndDeletionsAreLogged(t *testing.T) {
 	old := source.push("app", "moved", "deleted")
 	pass(t, f)
 	moved := source.push("app", "moved")
-	require.NoError(t, source.DeleteTag(t.Context(), "app", "deleted", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), source, "app", "deleted", ""))
 	pass(t, f)
 	require.Contains(t, log.String(), fmt.Sprintf(`"moved a tag" source=hq name=app:moved from=%s to=%s`, old.Digest, moved.Digest))
 	require.Contains(t, log.String(), fmt.Sprintf(`"deleted a tag" source=hq name=app:deleted from=%s`, old.Digest))
@@ -154,7 +154,7 @@ func TestDeletionOfRunningImageIsHeld(t *testing.T) {
 		}
 		require.NoError(t, running.Replace(ctx, local.Store, report))
 		for _, m := range []*images.Manifest{signature, byTag, byDigest, unused, revokedSignature} {
-			require.NoError(t, source.DeleteManifest(ctx, "app", m.Digest, "test"))
+			require.NoError(t, imagestest.DeleteManifest(ctx, source, "app", m.Digest, "test"))
 		}
 
 		status := f.Pass(ctx)

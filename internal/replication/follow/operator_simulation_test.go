@@ -93,7 +93,7 @@ func (o *operation) disturb() {
 	case 0, 1, 2, 3:
 		o.source.push(repository, tag)
 	case 4:
-		_ = o.source.DeleteTag(ctx, repository, tag, "")
+		_ = imagestest.DeleteTag(ctx, o.source, repository, tag, "")
 	case 5:
 		_, _ = o.source.RemoveRepository(ctx, images.RemoveRepository{Repository: "d"})
 	case 6:

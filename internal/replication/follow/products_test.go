@@ -138,7 +138,7 @@ func TestImportAndFollowEveryProduct(t *testing.T) {
 			}
 			require.LessOrEqual(t, source.requests.Load(), allowed, "an idle poll takes about one request for each tag")
 
-			require.NoError(t, source.DeleteManifest(t.Context(), "shop/team/web", want["shop/team/web:1.10"], ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), source, "shop/team/web", want["shop/team/web:1.10"], ""))
 			if !provesDeletions(product) {
 				require.Contains(t, told(f.Pass(t.Context())), "tag 1.10")
 				require.Equal(t, want, local.tags())

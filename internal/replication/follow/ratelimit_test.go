@@ -48,7 +48,7 @@ func TestPollsProgressUnderRateLimits(t *testing.T) {
 			source.push("shop/a", "v00")
 			source.push("shop/b", "v29", "v30")
 			if provesDeletions(product) {
-				require.NoError(t, source.DeleteTag(t.Context(), "shop/b", "v15", ""))
+				require.NoError(t, imagestest.DeleteTag(t.Context(), source, "shop/b", "v15", ""))
 			}
 			converge(t, f, source, local, product.Limit.Window)
 		})
@@ -105,7 +105,7 @@ func TestPollsProgressWithMoreDeletionsThanTheLimit(t *testing.T) {
 		})
 		converge(t, f, source, local, time.Hour)
 		for _, tag := range old {
-			require.NoError(t, source.DeleteTag(t.Context(), "shop/app", tag, ""))
+			require.NoError(t, imagestest.DeleteTag(t.Context(), source, "shop/app", tag, ""))
 		}
 		converge(t, f, source, local, time.Hour)
 	})
@@ -191,7 +191,7 @@ func TestResumedPollHoldsDeletionsOfARollback(t *testing.T) {
 		pass(t, f)
 		interruptPoll(t, f, source)
 		source.setTag("app", "latest", first)
-		require.NoError(t, source.DeleteTag(t.Context(), "app", "v2", ""))
+		require.NoError(t, imagestest.DeleteTag(t.Context(), source, "app", "v2", ""))
 		finishPoll(t, f)
 		require.Equal(t, 2, f.Pass(t.Context()).Held)
 		require.Contains(t, local.tags(), "app:v2")

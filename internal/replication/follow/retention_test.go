@@ -63,7 +63,7 @@ func TestRetentionKeepsTheGuardAgainstClients(t *testing.T) {
 	f := local.follow(source, withRetention)
 	pass(t, f)
 	source.pushMany("overwritten", 3)
-	require.NoError(t, source.DeleteManifest(t.Context(), "deleted", deleted.Digest, "test"))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), source, "deleted", deleted.Digest, "test"))
 	require.Equal(t, 6, f.Pass(t.Context()).Held)
 	local.confirm()
 	pass(t, f)

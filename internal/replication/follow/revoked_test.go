@@ -19,7 +19,7 @@ func (s *site) sign(image *images.Manifest) *images.Manifest {
 
 func (s *site) remove(manifests ...*images.Manifest) {
 	for _, m := range manifests {
-		require.NoError(s.t, s.DeleteManifest(s.t.Context(), "app", m.Digest, ""))
+		require.NoError(s.t, imagestest.DeleteManifest(s.t.Context(), s, "app", m.Digest, ""))
 	}
 }
 

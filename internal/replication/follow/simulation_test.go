@@ -143,9 +143,9 @@ func (s *simulation) changeSource() {
 	}
 	switch {
 	case action == 8:
-		_ = s.source.DeleteTag(ctx, repository, tag, "")
+		_ = imagestest.DeleteTag(ctx, s.source, repository, tag, "")
 	case action == 9 && m.Digest != readTag(s.observer, repository+":anchor"):
-		_ = s.source.DeleteManifest(ctx, repository, m.Digest, "")
+		_ = imagestest.DeleteManifest(ctx, s.source, repository, m.Digest, "")
 	default:
 		_, _ = s.source.PutManifest(ctx, repository, images.PutManifest{Content: m.Content, Tags: []string{tag}})
 	}

@@ -59,7 +59,7 @@ func TestFollowerReportsTheFirstPullOfEachDay(t *testing.T) {
 	takePulls := source.countPulls()
 	f := local.follow(source, func(o *follow.Options) { o.Into, o.Deletions = "hq", false })
 	pass(t, f)
-	require.NoError(t, source.DeleteManifest(t.Context(), "app", deleted.Digest, "test"))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), source, "app", deleted.Digest, "test"))
 	for range 2 {
 		local.pull("hq/app", used)
 		local.pull("hq/app", deleted)
@@ -115,7 +115,7 @@ func TestUntaggedImagesStayWhileTheSourceHasThem(t *testing.T) {
 		pass(t, f)
 	}
 	pinned, deleted := pushed[0], pushed[1]
-	require.NoError(t, source.DeleteManifest(t.Context(), "app", deleted.Digest, "test"))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), source, "app", deleted.Digest, "test"))
 	local.SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "overwritten", Repositories: []string{"**"}, Untagged: time.Hour}}})
 	retain := func() {
 		opt := follow.Options{Name: "hq", Client: remote.ClientOptions{URL: source.url, Attempts: 1}, Retention: true}

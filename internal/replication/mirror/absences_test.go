@@ -66,7 +66,7 @@ func TestLateSignatureEndsItsAbsence(t *testing.T) {
 			require.Equal(t, http.StatusOK, c.signatureStatus(cachedApp, image.Digest))
 			c.groups.SetFaults(nil, nil)
 			if !isDiskFull { // The signature is evicted, and another process is asked.
-				require.NoError(t, c.DeleteTag(t.Context(), cachedApp, images.DigestTag(image.Digest)+".sig", ""))
+				require.NoError(t, imagestest.DeleteTag(t.Context(), c, cachedApp, images.DigestTag(image.Digest)+".sig", ""))
 				c = startCacheOn(t, c.Store, s.options)
 			}
 			s.setFault(respondsWith(http.StatusBadGateway))
@@ -90,7 +90,7 @@ func TestAbsencesDoNotOutgrowTheCache(t *testing.T) {
 		for range 15 {
 			image := c.pullImage(cachedApp, string(s.release().Digest))
 			c.signatureStatus(cachedApp, image)
-			require.NoError(t, c.DeleteManifest(t.Context(), cachedApp, image, ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), c, cachedApp, image, ""))
 		}
 		uncached := digest.FromString("uncached")
 		c.signatureStatus(cachedApp, uncached)

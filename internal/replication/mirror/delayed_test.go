@@ -81,13 +81,13 @@ func (m *delayedTag) moveBack(d digest.Digest) {
 }
 
 func (m *delayedTag) deleteUpstream(d digest.Digest) {
-	require.NoError(m.t, m.upstream.DeleteManifest(m.t.Context(), "app", d, ""))
+	require.NoError(m.t, imagestest.DeleteManifest(m.t.Context(), m.upstream, "app", d, ""))
 }
 
 // evict removes the tag and its image from the cache.
 func (m *delayedTag) evict() {
 	if tag, err := m.store.Tag(m.t.Context(), delayedName, "stable"); !errors.Is(err, images.ErrTagUnknown) {
-		require.NoError(m.t, m.store.DeleteManifest(m.t.Context(), delayedName, tag.Digest, ""))
+		require.NoError(m.t, imagestest.DeleteManifest(m.t.Context(), m.store, delayedName, tag.Digest, ""))
 	}
 }
 

@@ -73,7 +73,7 @@ func TestPagesOfLargeReferrersSkipNothing(t *testing.T) {
 				m.Annotations = map[string]string{"a": strings.Repeat("x", 2<<20)}
 			})
 			c.get(cachedApp + "/manifests/" + string(d))
-			require.NoError(t, s.DeleteManifest(t.Context(), "team/app", d, ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), s, "team/app", d, ""))
 			want = append(want, d)
 		}
 		for i := range 20 {

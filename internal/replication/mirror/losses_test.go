@@ -60,7 +60,7 @@ func TestVanishedTagIsALossButNoFailure(t *testing.T) {
 					require.Zero(t, task.FailingFor(), task.Name)
 				}
 
-				require.NoError(t, s.store.DeleteManifest(t.Context(), lostApp, d, ""))
+				require.NoError(t, imagestest.DeleteManifest(t.Context(), s.store, lostApp, d, ""))
 				require.Empty(t, s.losses())
 			})
 		})
@@ -138,7 +138,7 @@ func TestLossesAreBounded(t *testing.T) {
 		require.Len(t, list, withdrawn.MaxMarks)
 		require.Equal(t, "v000", list[0].Image.Tag)
 
-		require.NoError(t, s.store.DeleteTag(t.Context(), lostApp, "v000", ""))
+		require.NoError(t, imagestest.DeleteTag(t.Context(), s.store, lostApp, "v000", ""))
 		time.Sleep(time.Hour)
 		s.get(lostApp + "/manifests/v500")
 		require.Equal(t, "v500", s.losses()[withdrawn.MaxMarks-1].Image.Tag, "an outdated mark makes room")

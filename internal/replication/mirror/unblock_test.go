@@ -42,7 +42,7 @@ func TestUnblockingRestoresOnlyWhatTheBlockHasRemoved(t *testing.T) {
 				s.pullImage(lostApp, reference)
 				losses := s.losses()
 				if wasDeleted {
-					require.NoError(t, s.store.DeleteManifest(ctx, lostApp, index.Digest, "alice"))
+					require.NoError(t, imagestest.DeleteManifest(ctx, s.store, lostApp, index.Digest, "alice"))
 				}
 				time.Sleep(time.Minute)
 				_, err := mirror.BlockImage(ctx, s.store, mirror.BlockRequest{Image: image, Await: func(context.Context) error { return nil }})

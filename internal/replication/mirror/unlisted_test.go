@@ -208,7 +208,7 @@ func TestUnreadableMarksHideOnlyCachedRepositories(t *testing.T) {
 			synctest.Wait()
 			cache.Close()
 			deleted := path.Join(name, "deleted")
-			require.NoError(t, s.DeleteManifest(t.Context(), deleted, imagestest.Resolve(t, s, deleted, "1"), ""))
+			require.NoError(t, imagestest.DeleteManifest(t.Context(), s, deleted, imagestest.Resolve(t, s, deleted, "1"), ""))
 
 			private := func() []string {
 				time.Sleep(time.Second)

@@ -80,7 +80,7 @@ func TestPushDuringEviction(t *testing.T) {
 						failed = errors.Join(failed, put())
 					}
 					if push.deleted {
-						failed = errors.Join(failed, s.DeleteManifest(t.Context(), push.repository, d, "anna"))
+						failed = errors.Join(failed, imagestest.DeleteManifest(t.Context(), s, push.repository, d, "anna"))
 						_ = s.DeleteBlob(t.Context(), push.repository, digest.FromBytes(layer)) // fails while the mirrored image uses the layer
 					}
 				})
@@ -123,7 +123,7 @@ func TestKilledRemovals(t *testing.T) {
 	image := upstreamImage(t, 0)
 	for name, remove := range map[string]func(t *testing.T, node cacheNode) error{
 		"a deletion": func(t *testing.T, node cacheNode) error {
-			return node.DeleteManifest(t.Context(), "docker.io/a", digest.FromBytes(image.manifest), "")
+			return imagestest.DeleteManifest(t.Context(), node, "docker.io/a", digest.FromBytes(image.manifest), "")
 		},
 		"mirror.keep":          func(t *testing.T, node cacheNode) error { return node.cache.Enforce(t.Context()) },
 		"space on a full disk": func(t *testing.T, node cacheNode) error { return node.cache.Free(t.Context(), 1) },

@@ -23,7 +23,7 @@ func (r *trial) addDeferrable(repository string) {
 	ctx := r.T.Context()
 	for _, tag := range imagestest.TagsOf(r.T, r.Store, repository) {
 		if r.IntN(3) == 0 {
-			require.NoError(r.T, r.DeleteTag(ctx, repository, tag, "alice"))
+			require.NoError(r.T, imagestest.DeleteTag(ctx, r, repository, tag, "alice"))
 			_, err := r.Undelete(ctx, images.Undelete{Repository: repository, Tag: tag, By: "alice"})
 			require.NoError(r.T, err)
 		}

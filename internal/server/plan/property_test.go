@@ -247,7 +247,7 @@ func (r *trial) tryChanges(repository string, b *behavior) {
 		b.full[repository] = true
 	}
 	for _, tag := range tags {
-		if isRefused(func(s *images.Store) error { return s.DeleteTag(ctx, repository, tag, "") }) {
+		if isRefused(func(s *images.Store) error { return imagestest.DeleteTag(ctx, s, repository, tag, "") }) {
 			b.immutable[repository+":"+tag] = true
 		}
 	}

@@ -292,7 +292,9 @@ func (h *history) leadCanDelete(name tagName) bool {
 	current, err := h.teams.Read(h.T.Context())
 	require.NoError(h.T, err)
 	_, isAllowed := h.rules.Access.Allows(policy.User{Name: lead, TeamSource: current}, name.repository, policy.Delete)
-	return isAllowed && h.WithScratch(func(s *images.Store) error { return s.DeleteTag(h.T.Context(), name.repository, name.tag, lead) }) == nil
+	return isAllowed && h.WithScratch(func(s *images.Store) error {
+		return imagestest.DeleteTag(h.T.Context(), s, name.repository, name.tag, lead)
+	}) == nil
 }
 
 // retain runs retention, compares the result with the model, and returns the deleted tags.

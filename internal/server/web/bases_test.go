@@ -76,7 +76,7 @@ func TestBuiltOnItCoversAllPlatformsAndDeletedImages(t *testing.T) {
 	arm := push("os", "arm64", "arm")
 	index := s.put("os", json.RawMessage(imagestest.Index(t, push("os", "amd64", "intel"), arm)), "ci", "1")
 	for _, tag := range []string{"amd64", "arm64"} {
-		require.NoError(t, s.images.DeleteTag(t.Context(), "os", tag, "ci"))
+		require.NoError(t, imagestest.DeleteTag(t.Context(), s.images, "os", tag, "ci"))
 	}
 	push("web", "amd64", "intel", "web")
 	push("edge", "arm64", "arm", "edge")
@@ -95,8 +95,8 @@ func TestBuiltOnItCoversAllPlatformsAndDeletedImages(t *testing.T) {
 	require.Contains(t, s.expect(http.StatusOK, "/ui/image/edge:arm64"), `href="/ui/image/os:1?platform=sha256:`+arm.Digest.Encoded())
 	require.Contains(t, s.expect(http.StatusOK, "/ui/derived/os@"+string(arm.Digest)+"?wait=1"), `href="/ui/derived/os@`+string(index.Digest))
 
-	require.NoError(t, s.images.DeleteManifest(t.Context(), "os", index.Digest, "ci"))
-	require.NoError(t, s.images.DeleteManifest(t.Context(), "os", arm.Digest, "ci"))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s.images, "os", index.Digest, "ci"))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s.images, "os", arm.Digest, "ci"))
 	require.Equal(t, "edge web", builtOn("os:1"))
 	require.Equal(t, "edge", builtOn("os@"+string(index.Digest)+"?platform=linux/arm64"))
 	require.Contains(t, s.expect(http.StatusNotFound, "/ui/image/os:1"), `href="/ui/derived/os@`+string(index.Digest))

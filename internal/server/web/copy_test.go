@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
@@ -81,7 +82,7 @@ func TestBackAndReloadRepeatNoConfirmedCopy(t *testing.T) {
 	s.submitCopy(http.StatusOK, question, "")
 	s.requireTag("release", "1", d)
 
-	require.NoError(t, s.images.DeleteTag(t.Context(), "release", "1", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), s.images, "release", "1", ""))
 	require.Contains(t, s.submitCopy(http.StatusOK, form, "release"), "Already submitted")
 	s.submitCopy(http.StatusOK, question, "")
 	s.requireTag("release", "1", "")
@@ -98,7 +99,7 @@ func TestRepeatedCopyUndoesNoLaterChange(t *testing.T) {
 			return older
 		},
 		"a deletion": func(s *site, _ digest.Digest) digest.Digest {
-			require.NoError(t, s.images.DeleteTag(t.Context(), "release", "1", ""))
+			require.NoError(t, imagestest.DeleteTag(t.Context(), s.images, "release", "1", ""))
 			return ""
 		},
 	} {
@@ -127,7 +128,7 @@ func TestCopyThatChangesNothingSaysSoAndPushesNothing(t *testing.T) {
 	signature := s.pushVersion("app", "signature", "sha256-"+d.Encoded()+".sig")
 	require.Contains(t, copyAgain(), "Copied to copy")
 	s.requireTag("copy", "sha256-"+d.Encoded()+".sig", signature)
-	require.NoError(t, s.images.DeleteTag(t.Context(), "copy", "1", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), s.images, "copy", "1", ""))
 	require.Contains(t, copyAgain(), "Copied to copy")
 	s.requireTag("copy", "1", d)
 }

@@ -7,6 +7,8 @@ import (
 
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
 // build pushes an image with one layer to the repository "app".
@@ -19,7 +21,7 @@ func TestPagesNameTheOtherTagsOfAnImage(t *testing.T) {
 	s := newSite(t)
 	old := s.build("old", "v1.9.0", "v1", "main", "latest")
 	s.build("new", "v1.10.0", "v1", "main", "latest", "deleted")
-	require.NoError(t, s.images.DeleteTag(t.Context(), "app", "deleted", "ci"))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), s.images, "app", "deleted", "ci"))
 
 	var v Image
 	s.view("/ui/image/app:latest", &v)
@@ -51,7 +53,7 @@ func TestListOfRepositoriesPrefersAVersion(t *testing.T) {
 		s.view("/ui/", &v)
 		require.Equal(t, step.pushed, v.Repositories[0].Newest)
 	}
-	require.NoError(t, s.images.DeleteTag(t.Context(), "app", "1.2.3", "ci"))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), s.images, "app", "1.2.3", "ci"))
 	s.handler.DeletionsChanged("app")
 	require.Contains(t, s.expect(http.StatusOK, "/ui/"), ">1.2<")
 }

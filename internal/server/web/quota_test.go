@@ -13,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 )
@@ -80,7 +81,7 @@ func TestFreePlanOmitsDeletedTags(t *testing.T) {
 	s.images.SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "a", Prefix: "team", Bytes: 10_000}}})
 	s.people.viewer = access.Viewer{Name: "bob", May: func(string, string) bool { return true }}
 	s.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
-	require.NoError(t, s.images.DeleteTag(t.Context(), "team/app", "1", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), s.images, "team/app", "1", ""))
 	var plan FreePlan
 	s.view("/ui/free?scope=team/", &plan)
 	require.Equal(t, []FreeRepository{{"team/app", 0}}, plan.Repositories)
@@ -144,7 +145,7 @@ func TestRestoredTagShowsItsPush(t *testing.T) {
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "1")
 	var before, after RepositoryPage
 	s.view("/ui/repository/app", &before)
-	require.NoError(t, s.images.DeleteTag(t.Context(), "app", "1", "bob"))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), s.images, "app", "1", "bob"))
 	_, err := s.images.Undelete(t.Context(), images.Undelete{Repository: "app", Tag: "1", By: "carol"})
 	require.NoError(t, err)
 	s.view("/ui/repository/app", &after)

@@ -13,6 +13,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
@@ -82,7 +83,7 @@ func TestNewestAttachedReadmeIsShown(t *testing.T) {
 	s.attachFile("app", image, "2026-01-01T00:00:00Z", "README.md", "first")
 	second := s.attachFile("app", image, "2026-02-01T00:00:00Z", "docs/README.md", "second")
 	requireShown("second")
-	require.NoError(t, s.images.DeleteManifest(t.Context(), "app", second.Digest, "ci"))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s.images, "app", second.Digest, "ci"))
 	requireShown("first")
 }
 

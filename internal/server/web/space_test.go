@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
@@ -65,7 +66,7 @@ func TestSharingOmitsDeletedRepositories(t *testing.T) {
 	s.image("app", "ci", amd64, run, layers, "1")
 	s.image("kept", "ci", amd64, run, layers, "1")
 	deleted := s.image("deleted", "ci", amd64, run, layers, "1")
-	require.NoError(t, s.images.DeleteManifest(t.Context(), "deleted", deleted.Digest, "ci"))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s.images, "deleted", deleted.Digest, "ci"))
 	var v Image
 	s.view("/ui/image/app:1", &v)
 	require.Equal(t, []string{"kept"}, v.Layers[0].Repositories)

@@ -63,7 +63,7 @@ func TestRestoreWarnsOfRetention(t *testing.T) {
 	s.images.SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "a", Repositories: policy.Patterns{"app"}, Tags: policy.Patterns{"pr-*"}, Newest: 1}}})
 	for tag, isMatched := range map[string]bool{"pr-1": true, "v1": false} {
 		imagestest.PutImage(t, s.images, "app", 1, tag)
-		require.NoError(t, s.images.DeleteTag(t.Context(), "app", tag, "anna"))
+		require.NoError(t, imagestest.DeleteTag(t.Context(), s.images, "app", tag, "anna"))
 		_, location, _ := s.post("/ui/undelete", url.Values{"repository": {"app"}, "tag": {tag}})
 		require.Equal(t, isMatched, strings.Contains(s.expect(http.StatusOK, location), "may delete the tags again"), tag)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
@@ -127,7 +128,7 @@ func TestUndoRestoration(t *testing.T) {
 	}
 
 	// If only the tag was restored, the image is kept.
-	require.NoError(t, s.images.DeleteTag(t.Context(), "app", "2", "bob"))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), s.images, "app", "2", "bob"))
 	_, page = s.get("/ui/image/app:2")
 	_, page = s.press(page, "Restore")
 	s.requireTag("app", "2", other.Digest)
@@ -155,7 +156,7 @@ func TestDeletedImagePage(t *testing.T) {
 	for _, path := range []string{"app:1", "app@" + string(tagged.Digest), "app@" + string(untagged.Digest)} {
 		for _, d := range []digest.Digest{tagged.Digest, untagged.Digest} {
 			if _, err := s.images.Manifest(t.Context(), "app", d); err == nil {
-				require.NoError(t, s.images.DeleteManifest(t.Context(), "app", d, "bob"))
+				require.NoError(t, imagestest.DeleteManifest(t.Context(), s.images, "app", d, "bob"))
 			}
 		}
 		s.handler.reports.Deleted.Changed()

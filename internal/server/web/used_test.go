@@ -201,7 +201,7 @@ func TestPulledByLeadsToEarlierImagesOfADeletedTag(t *testing.T) {
 	last := s.pushVersion("app", "new", "1")
 	require.Contains(t, s.expect(http.StatusOK, "/ui/image/app:1"), `href="/ui/used/app:1"`)
 	require.Contains(t, s.expect(http.StatusOK, "/ui/image/app:1"), `href="/ui/pulled/app:1"`)
-	require.NoError(t, s.images.DeleteTag(t.Context(), "app", "1", ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), s.images, "app", "1", ""))
 	require.Contains(t, s.expect(http.StatusNotFound, "/ui/image/app:1"), `href="/ui/pulled/app:1"`)
 	page := s.expect(http.StatusOK, "/ui/pulled/app:1?wait=1")
 	require.Contains(t, page, `href="/ui/pulled/app@`+string(old))
@@ -218,7 +218,7 @@ func TestUsesHideDeletedImagesFromThoseWhoMayOnlyPull(t *testing.T) {
 		layer := imagestest.PutBlob(t, s.images, repository, []byte("secret"))
 		d = imagestest.Put(t, s.images, repository, imagestest.Image(t, config, nil, layer), "1").Digest
 	}
-	require.NoError(t, s.images.DeleteManifest(t.Context(), "copy", d, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s.images, "copy", d, ""))
 	copies := func(viewer access.Viewer) (list []string) {
 		viewer.Users = true
 		s.people.viewer = viewer

@@ -264,7 +264,7 @@ func (m *crashModel) request(writes int64) {
 		case n < 5:
 			m.push(s, images.PutManifest{By: "alice"})
 		case n < 6:
-			_ = s.DeleteTag(ctx, "app", m.pickTag(), "alice")
+			_ = imagestest.DeleteTag(ctx, s, "app", m.pickTag(), "alice")
 		case n < 8:
 			_, _ = s.Undelete(ctx, images.Undelete{Repository: "app", Tag: m.pickTag(), By: "alice"})
 		default:
@@ -284,7 +284,7 @@ func (m *crashModel) changeLocally() {
 		case 3: // A follower's first copy has the same user as its other changes.
 			m.push(m.local, images.PutManifest{By: "alice", Unreported: true})
 		case 4:
-			_ = m.local.DeleteTag(ctx, "app", m.pickTag(), "(root)")
+			_ = imagestest.DeleteTag(ctx, m.local, "app", m.pickTag(), "(root)")
 		case 5:
 			_, _ = m.local.Undelete(ctx, images.Undelete{Repository: "app", Tag: m.pickTag(), By: "(root)"})
 		case 6:

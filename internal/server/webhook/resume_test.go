@@ -107,7 +107,7 @@ func (s *site) intend(user string) {
 
 func (s *site) undeleteV1(user string) {
 	const tag = "v1"
-	require.NoError(s.t, s.DeleteTag(s.t.Context(), "app", tag, user))
+	require.NoError(s.t, imagestest.DeleteTag(s.t.Context(), s, "app", tag, user))
 	_, err := s.Undelete(s.t.Context(), images.Undelete{Repository: "app", Tag: tag, By: user})
 	require.NoError(s.t, err)
 }

@@ -252,7 +252,7 @@ func (w *world) delete(s *images.Store) {
 
 func (w *world) deleteManifest(s *images.Store, m *db.Manifest) {
 	if m != nil {
-		require.NoError(w, s.DeleteManifest(w.Context(), repository, m.Digest, ""))
+		require.NoError(w, imagestest.DeleteManifest(w.Context(), s, repository, m.Digest, ""))
 		w.deleted = append(w.deleted, m.Digest)
 	}
 }

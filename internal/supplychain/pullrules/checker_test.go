@@ -188,7 +188,7 @@ func TestForecast(t *testing.T) {
 	}
 	require.NoError(t, f.images.StorePulls(t.Context()))
 	f.images.Pulled(repository, deleted.Digest)
-	require.NoError(t, f.images.DeleteManifest(t.Context(), repository, deleted.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), f.images, repository, deleted.Digest, ""))
 	f.images.Pulled("dev/app", imagestest.PutImage(t, f.images, "dev/app", 1, "1").Digest)
 
 	forecast := func() (map[Status]int, []string) {

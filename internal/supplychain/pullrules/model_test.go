@@ -98,7 +98,7 @@ func (m *model) change(r *rand.Rand, f *fixture) {
 		n.name, n.Manifest = "image with a manifest as its layer", f.put(f.manifest(nil, "", f.config(), f.blob(v1.MediaTypeImageLayer, target.Content)))
 	default:
 		var inUse *images.InUseError
-		if err := f.images.DeleteManifest(f.t.Context(), repository, target.Digest, ""); !errors.As(err, &inUse) {
+		if err := imagestest.DeleteManifest(f.t.Context(), f.images, repository, target.Digest, ""); !errors.As(err, &inUse) {
 			require.NoError(f.t, err)
 			target.deleted = true
 			maps.DeleteFunc(m.signatureTags, func(subject, _ *node) bool { return subject == target })

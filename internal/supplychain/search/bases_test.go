@@ -107,7 +107,7 @@ func TestBasesWaitOnlyForChangedRepositories(t *testing.T) {
 	require.Zero(t, reads.Load())
 	require.Equal(t, updates, f.updates, "an image's page starts no update")
 
-	require.NoError(t, f.images.DeleteManifest(t.Context(), "debian", debian.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), f.images, "debian", debian.Digest, ""))
 	require.Nil(t, f.base(app, "ABCD", onlyDebian))
 
 	f.build("copy", "AB", "3")
@@ -125,7 +125,7 @@ func TestUntaggedBuildCacheIsNoBase(t *testing.T) {
 	f.build("app", "X", moved)
 	f.build("app/cache", "AB", deleted)
 	f.build("app/cache", "X", moved)
-	require.NoError(t, f.images.DeleteTag(t.Context(), "app/cache", deleted, ""))
+	require.NoError(t, imagestest.DeleteTag(t.Context(), f.images, "app/cache", deleted, ""))
 	require.Nil(t, f.base(f.build("app", "ABC", "1"), "ABC", everything))
 }
 
@@ -183,7 +183,7 @@ func TestDerivedImages(t *testing.T) {
 	require.Equal(t, "app:1+1 app:2+1 multi:1+2 tool:1+1 of 4 in 3, 0 pending", list(0, 10))
 	require.Equal(t, "app:2+1 multi:1+2 of 4 in 3, 0 pending", list(1, 2))
 
-	require.NoError(t, f.images.DeleteManifest(t.Context(), "tool", deleted.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), f.images, "tool", deleted.Digest, ""))
 	f.failReads(db.ManifestKey("tool", f.build("tool", "Z", "2").Digest), errors.New("the disk failed"))
 	require.Equal(t, "app:1+1 app:2+1 multi:1+2 of 3 in 2, 1 pending", list(0, 10))
 }

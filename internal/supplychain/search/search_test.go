@@ -159,7 +159,7 @@ func TestSBOMsAreFoundWhereverToolsAttachThem(t *testing.T) {
 		require.Equal(t, []digest.Digest{image.Digest}, f.find(pkg), pkg)
 	}
 	require.Equal(t, Coverage{Images: 4, WithPackages: 4}, f.search("by-").Coverage)
-	require.NoError(t, f.images.DeleteManifest(t.Context(), "app", referrer.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), f.images, "app", referrer.Digest, ""))
 	require.Empty(t, f.find("by-referrer"))
 }
 
@@ -190,7 +190,7 @@ func TestIndexFollowsChanges(t *testing.T) {
 			} else if choice == 4 {
 				require.NoError(t, f.scans.Fail(t.Context(), one.repository, one.digest, "failed"))
 			} else {
-				require.NoError(t, f.images.DeleteManifest(t.Context(), one.repository, one.digest, ""))
+				require.NoError(t, imagestest.DeleteManifest(t.Context(), f.images, one.repository, one.digest, ""))
 				delete(packages, one)
 			}
 			word, hidden := pick([]string{"pkg", "tag"}[random.IntN(2)]), pick("r")
@@ -249,7 +249,7 @@ func TestOutdatedIndexSaysSoAndShowsNoDeletedImage(t *testing.T) {
 	f.scan("a", deleted, []string{"zlib"})
 	f.scan("b", f.push("b").Digest, []string{"zlib"})
 	require.Equal(t, []digest.Digest{moved}, f.find("latest"))
-	require.NoError(t, f.images.DeleteManifest(t.Context(), "a", deleted, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), f.images, "a", deleted, ""))
 	added := f.push("a", "latest").Digest
 
 	f.failReads(db.ManifestKey("a", added), errors.New("the disk failed"))
@@ -322,7 +322,7 @@ func TestDue(t *testing.T) {
 	f.advance(23 * time.Hour)
 	newest := push("new")
 	require.Equal(t, []string{"new", "idle", "pulled", "listed", "failing"}, due(0))
-	require.NoError(t, f.images.DeleteManifest(t.Context(), "app", newest.Digest, ""))
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), f.images, "app", newest.Digest, ""))
 
 	f.advance(31 * 24 * time.Hour)
 	require.Equal(t, []string{"failing"}, due(0))
