@@ -14,7 +14,7 @@ const (
 	// OldestFormat is the format of the previous release.
 	OldestFormat Format = 4
 	// CurrentFormat is the format that this version announces.
-	CurrentFormat Format = 4
+	CurrentFormat Format = 5
 )
 
 // Greeting identifies the sending process in every request and response. Later versions may add
