@@ -3,8 +3,7 @@ package groups
 import "context"
 
 // Idle implements kv.IdleReporter. It asks the embedded node whether the registry that contains the
-// node is idle. External nodes cannot know that, and the embedded nodes of older releases do not
-// report it, so the result is false for both.
+// node is idle. External nodes cannot know that, so the result is false for them.
 func (s *KV) Idle(ctx context.Context) bool {
 	if !s.embedded {
 		return false

@@ -1,3 +1,3 @@
 // Package rootcmd assembles the commands of all subjects into the program, and translates the
-// command lines of earlier versions and of Distribution.
+// command lines of Distribution.
 package rootcmd

@@ -52,7 +52,7 @@ func (db *DB) wasVerified(t *totals) bool {
 
 // verifyLedger backfills a quota's ledger with the blobs, manifests, and tags that were pushed
 // without the quota. An interrupted backfill resumes at the next call. The first backfill ends with
-// a fence, which tells fsck and earlier releases that the ledger is complete.
+// a fence, which tells fsck that the ledger is complete.
 func (db *DB) verifyLedger(ctx context.Context, scope *policy.Scope, ledger *cachedLedger) error {
 	c, err := db.beginComparison(ctx, scope, ledger)
 	if err != nil {
