@@ -13,9 +13,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
-// If this registry kept its copy of a revoked signature, its pull rules would accept an image that
-// the source refuses. The follower therefore deletes the copy if Options.Deletions is set.
-// Otherwise, it reports the signature as a difference.
+// A signature is revoked if the source has deleted it, but still has the signed image. If this
+// registry kept its copy, its pull rules would accept an image that the source refuses. The
+// follower therefore deletes the copy if Options.Deletions is set, and otherwise reports it as a
+// difference.
 
 // signature is a signature that is stored locally.
 type signature struct {
@@ -63,35 +64,32 @@ func (f *Follower) unconfirmedSignatures(ctx context.Context, repository string,
 	return list, nil
 }
 
-// findRevoked finds the local signatures that the source has revoked. It records them in
+// findRevoked finds the local signatures that the source has revoked, and records them in
 // c.r.revoked. If Options.Deletions is set, it also plans the deletion of the signatures that are
 // stored as referrers. Signatures in cosign's legacy format are tags, and are deleted like any
 // other tag.
 func (c *comparison) findRevoked(ctx context.Context, theirs images.Inventory) error {
-	checksReferrers := c.source.extended || c.search
-	if !checksReferrers && len(c.kept)+len(c.r.revoked) == 0 {
+	mayAnyBeDue := c.checksReferrers() || len(c.kept) > 0 || len(c.r.revoked) > 0
+	if !mayAnyBeDue {
 		return nil
 	}
-	list, err := c.unconfirmedSignatures(ctx, c.r.name, theirs)
+	candidates, err := c.unconfirmedSignatures(ctx, c.r.name, theirs)
 	if err != nil {
 		return err
 	}
 	for _, t := range theirs.Tags {
-		delete(c.r.deletedImages, t.Digest)
+		delete(c.r.deletedImages, t.Digest) // The source has this image again.
 	}
 	revoked := make(map[string]bool)
-	for _, s := range list {
-		isDue := checksReferrers && !c.r.searchedImages[digest.Digest(s.reference)] || c.r.revoked[s.reference]
-		if s.isTag {
-			isDue = c.kept[s.reference]
-		}
-		if !isDue {
+	for _, s := range candidates {
+		if !c.isDue(s) {
 			continue
 		}
-		switch isRevoked, err := c.isRevoked(ctx, s); {
-		case err != nil:
+		isRevoked, err := c.isRevoked(ctx, s)
+		if err != nil {
 			return err
-		case !isRevoked:
+		}
+		if !isRevoked {
 			continue
 		}
 		revoked[s.reference] = true
@@ -103,29 +101,54 @@ func (c *comparison) findRevoked(ctx context.Context, theirs images.Inventory) e
 	return nil
 }
 
-// isRevoked reports whether the source has deleted a signature but still has the signed image.
+// checksReferrers reports whether this comparison looks for newly revoked referrers. If the
+// source's inventory omits referrers, each one costs a request, so only the hourly search does.
+func (c *comparison) checksReferrers() bool { return c.source.extended || c.search }
+
+// isDue reports whether this comparison asks the source about an unconfirmed signature.
+func (c *comparison) isDue(s signature) bool {
+	switch {
+	case s.isTag:
+		return c.kept[s.reference] // Any other missing tag is deleted here too.
+	case c.r.revoked[s.reference]:
+		return true // The source may have restored it.
+	case c.r.searchedImages[digest.Digest(s.reference)]:
+		return false // An earlier pass of the current search has found it at the source.
+	}
+	return c.checksReferrers()
+}
+
+// isRevoked reports whether the source has deleted a signature but still has the signed image. It
+// remembers the answers that later passes need not request again.
 func (c *comparison) isRevoked(ctx context.Context, s signature) (bool, error) {
 	if c.r.deletedImages[s.subject] {
 		return false, nil
 	}
-	deleted, err := c.source.isDeleted(ctx, c.r.offered.Name, s.reference)
+	isDeleted, err := c.source.isDeleted(ctx, c.r.offered.Name, s.reference)
 	if err != nil {
 		return false, err
 	}
-	if !deleted {
-		if !c.source.extended && c.search && !s.isTag {
+	if !isDeleted {
+		if c.search && !c.source.extended && !s.isTag {
 			c.noteSearched(digest.Digest(s.reference))
 		}
 		return false, nil
 	}
-	withImage, err := c.source.isDeleted(ctx, c.r.offered.Name, string(s.subject))
-	if withImage {
-		if c.r.deletedImages == nil {
-			c.r.deletedImages = make(map[digest.Digest]bool)
-		}
-		c.r.deletedImages[s.subject] = true
+	isImageDeleted, err := c.source.isDeleted(ctx, c.r.offered.Name, string(s.subject))
+	if err != nil {
+		return false, err
 	}
-	return !withImage && err == nil, err
+	if isImageDeleted {
+		c.r.noteDeletedImage(s.subject)
+	}
+	return !isImageDeleted, nil
+}
+
+func (r *repository) noteDeletedImage(d digest.Digest) {
+	if r.deletedImages == nil {
+		r.deletedImages = make(map[digest.Digest]bool)
+	}
+	r.deletedImages[d] = true
 }
 
 // suspectRevocation returns a reason to suspect that the source has lost a signature rather than

@@ -52,7 +52,7 @@
 //
 // With a login, the cache fetches new content only from repositories that Options.Private allows,
 // or that an anonymous request has recently shown to be public (private.go). A repository that
-// Options.Private lists gets a stored mark before its content is cached (marks.go). A marked
+// Options.Private lists gets a stored mark before its content is cached (marking.go). A marked
 // repository that is no longer listed is unlisted. Its content is withheld until an anonymous
 // request has shown it to be public, which clears the mark (unlisted.go). In a registry without
 // upstreams, the access rules consult the marks (former.go).

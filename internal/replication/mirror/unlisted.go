@@ -1,123 +1,19 @@
 package mirror
 
-import (
-	"context"
-	"errors"
-	"math"
-	"strings"
-	"time"
+import "context"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
-)
+// This file keeps a private repository private after the operator has removed it from
+// Options.Private.
+//
+//   - A repository is listed while Options.Private selects it.
+//   - Its mark is a stored note that its cached content may be private; see marking.go.
+//   - It is unlisted if it has a mark, but is no longer listed.
+//
+// The content of an unlisted repository is withheld until upstream serves that repository to an
+// anonymous request, which clears the mark.
 
-const (
-	// markRetry is the pause after the marks could not be stored at the start.
-	markRetry = 5 * time.Second
-	// clearRetry is the pause after a proxy could not check all of its unlisted repositories.
-	clearRetry = time.Minute
-)
-
-// markIfListed must succeed before any content of a repository is stored.
-func (s cache) markIfListed(ctx context.Context, repository string) error {
-	if s.private == nil || !s.private(repository) {
-		return nil
-	}
-	return s.marks.add(ctx, s.name(repository))
-}
-
-// StartMarking marks the cached repositories that may be private, because an earlier version or an
-// import has stored them without a mark. It works in the background until it succeeds. A proxy
-// marks even its public repositories, so it then clears their marks.
-func (m *Mirror) StartMarking() {
-	if m.opt.Private == nil || m.opt.ReadOnly {
-		return
-	}
-	m.background(func(ctx context.Context) {
-		for range loop.NowAndEvery(ctx, markRetry) {
-			err := m.markCached(ctx)
-			if err == nil || errors.Is(err, context.Canceled) {
-				break
-			}
-			m.opt.Logger.Warn("cannot mark the private repositories in the cache; will try again", "error", err)
-		}
-		if m.opt.Name != "" {
-			return
-		}
-		private := make(map[string]bool)
-		for range loop.NowAndEvery(ctx, clearRetry) {
-			if m.clearPublicMarks(ctx, private) {
-				return
-			}
-		}
-	})
-}
-
-// clearPublicMarks checks the unlisted repositories of a proxy, so that an outage finds the public
-// ones open. It skips those in private, and adds those that upstream denies. It reports whether no
-// repository is left to check.
-func (m *Mirror) clearPublicMarks(ctx context.Context, private map[string]bool) (isDone bool) {
-	list := m.cache.marks.current(ctx)
-	isDone = list != nil
-	for mark := range list.All() {
-		if mark.Name == proxyMarked || private[mark.Name] || m.opt.Private(mark.Name) {
-			continue
-		}
-		err := m.checkMark(ctx, mark.Name, images.ErrNameUnknown)
-		failed, isFailure := errors.AsType[*remote.Error](err)
-		switch {
-		case errors.Is(err, images.ErrNameUnknown):
-			private[mark.Name] = true
-		case ctx.Err() != nil, isFailure && failed.IsUnavailable():
-			return false // The other checks would fail too.
-		case m.cache.marks.has(ctx, mark.Name):
-			isDone = false
-		}
-	}
-	return isDone
-}
-
-// StartMarking calls Mirror.StartMarking for all upstream registries.
-func (r *Registries) StartMarking() {
-	for _, m := range r.mirrors {
-		m.StartMarking()
-	}
-}
-
-func (m *Mirror) markCached(ctx context.Context) error {
-	if err := m.cache.check(ctx); err != nil {
-		return err
-	}
-	marksAll := m.isNewProxy(ctx)
-	if marksAll && m.cache.marks.current(ctx) == nil {
-		return errors.New("the marks cannot be read")
-	}
-	stored, _, err := m.Repositories(ctx, "", math.MaxInt)
-	if err != nil {
-		return err
-	}
-	var names []string
-	for _, name := range stored {
-		repository, isOwn := strings.CutPrefix(name, m.cache.name(""))
-		if marksAll || (isOwn && m.opt.Private(repository)) {
-			names = append(names, name)
-		}
-	}
-	if marksAll {
-		names = append(names, proxyMarked)
-	}
-	return m.cache.marks.add(ctx, names...)
-}
-
-// isNewProxy reports whether a proxy with a login has yet to mark its repositories. Earlier
-// versions cached whatever that login could read.
-func (m *Mirror) isNewProxy(ctx context.Context) bool {
-	return m.opt.Name == "" && m.opt.Credentials != nil && !m.cache.marks.has(ctx, proxyMarked)
-}
-
-// isUnlisted reports whether a repository's content under a stored name may be private, although
-// Options.Private does not list the repository.
+// isUnlisted reports whether a repository is unlisted. Its mark is under its stored name, which
+// includes the upstream. A mark that cannot be read, or is yet to be written, counts as present.
 func (m *Mirror) isUnlisted(ctx context.Context, repository, stored string) bool {
 	if m.opt.Private == nil || m.opt.Private(repository) {
 		return false
@@ -125,7 +21,8 @@ func (m *Mirror) isUnlisted(ctx context.Context, repository, stored string) bool
 	return m.cache.marks.mayHave(ctx, stored) || m.isNewProxy(ctx)
 }
 
-// checkMark is like checkPublic, for content that is already cached.
+// checkMark fails with the error "unknown" if a repository is unlisted and upstream does not serve
+// it anonymously. It is the counterpart of checkPublic for content that is already cached.
 func (m *Mirror) checkMark(ctx context.Context, repository string, unknown error) error {
 	return m.checkMarkOf(ctx, repository, m.cache.name(repository), unknown)
 }
