@@ -302,8 +302,9 @@ func TestCrontabIsThatOfTheTimers(t *testing.T) {
 	}
 	line := regexp.MustCompile(`(?m)^[0-9*/ ]+ elliptics-registry  elliptics-registry (.*)$`)
 	found := line.FindAllStringSubmatch(b, -1)
-	require.Len(t, found, 3)
-	for _, m := range found {
+	require.Len(t, found, 4)
+	require.Contains(t, filetest.Read(t, "../docs/"+backupPage), found[3][0], "the guide has the job without a timer")
+	for _, m := range found[:3] {
 		job, _, _ := strings.Cut(m[1], " ")
 		if job == "export" {
 			job = "backup"

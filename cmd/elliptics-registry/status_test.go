@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -283,4 +284,24 @@ func TestVanishedObjectsAreAProblem(t *testing.T) {
 		})
 		clitest.NewBucketSite(t, fake).Run(0, "restore s3://images/production --drill")
 	}
+}
+
+func TestQuietStatusPrintsOnlyProblems(t *testing.T) {
+	t.Parallel()
+	list := []problem.Problem{{Code: "config-read-only", Severity: problem.Notice}, {Code: "storage-full", Severity: problem.Critical}}
+	run := func(problems []problem.Problem) clitest.Result {
+		registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			_ = json.NewEncoder(w).Encode(problem.NewStatus(problems, nil))
+		}))
+		defer registry.Close()
+		return clitest.RunProgram(t, nil, "status", registry.URL, "--quiet")
+	}
+	healthy := run(list[:1])
+	require.Zero(t, healthy.Status)
+	require.Empty(t, healthy.Out+healthy.ErrOut)
+	full := run(list)
+	require.Equal(t, 1, full.Status)
+	require.Contains(t, full.Out, "storage-full")
+	require.NotContains(t, full.Out, "config-read-only")
 }

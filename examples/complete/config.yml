@@ -238,6 +238,7 @@ notifications:
   #  disabled: false
   #  url: https://listener.example.com/event
   #  format: distribution     # or cloudevents, or chat
+  #  problems: false          # true: the problems of "status" instead of events
   #  repositories: ["shop/**"] # default: all
   #  tags: ["v*", latest]     # default: all events, with or without a tag
   #  headers: {Authorization: [Bearer secret]}

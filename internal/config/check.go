@@ -271,6 +271,7 @@ func (d *decoder) checkEndpoints(c *Config) {
 			d.warn(key+"secret", "the value is empty, so the events are not signed; give a secret, or remove the key")
 		}
 		d.checkIgnored(key, &e)
+		d.checkProblemsEndpoint(key, &e)
 	}
 	if u := c.Proxy.RemoteURL; u != "" && !isURL(u) {
 		d.bad("proxy.remoteurl", u, "an address, such as https://registry-1.docker.io")

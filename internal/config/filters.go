@@ -33,6 +33,21 @@ func (d *decoder) checkIgnored(key string, e *Endpoint) {
 	d.checkMediaTypes(key+"ignore.mediatypes", e.Ignore.MediaTypes)
 }
 
+// checkProblemsEndpoint refuses the settings that would let an operator expect events too.
+func (d *decoder) checkProblemsEndpoint(key string, e *Endpoint) {
+	if !e.Problems {
+		return
+	}
+	if e.Format != "chat" && e.Format != "cloudevents" {
+		d.refuse(key+"problems", `Distribution's format has no problems; add "format: chat" or "format: cloudevents"`)
+	}
+	for _, filter := range []string{"repositories", "tags", "ignore", "ignoredmediatypes"} {
+		if d.given(key + filter) {
+			d.refuse(key+filter, "an endpoint with problems gets no events; remove this filter, and add a second endpoint for events")
+		}
+	}
+}
+
 func (d *decoder) checkMediaTypes(key string, types []string) {
 	for _, t := range types {
 		if !strings.Contains(t, "/") || strings.ContainsAny(t, "*;") {

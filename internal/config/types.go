@@ -213,6 +213,7 @@ type Endpoint struct {
 	Disabled          bool
 	URL               string   `is:"url"`
 	Format            string   `is:"distribution|cloudevents|chat"` // the format of the events; default: distribution
+	Problems          bool     `json:",omitempty"`                  // sends the problems of the status instead of events
 	Repositories      []string `is:"repositories"`                  // the repositories whose events are sent; default: all
 	Tags              []string `is:"tags"`                          // the tags whose events are sent; default: all events
 	Headers           http.Header

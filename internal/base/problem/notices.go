@@ -11,6 +11,16 @@ func (p Problem) AsRefusal() Problem {
 	return p
 }
 
+// WithDeadline marks a problem that will make clients fail on a known day. Webhooks get it even if
+// it is configured as a notice. Only the problems of a shared Source keep the mark in a cluster.
+func (p Problem) WithDeadline() Problem {
+	p.hasDeadline = true
+	return p
+}
+
+// HasDeadline reports whether the problem is from WithDeadline.
+func (p Problem) HasDeadline() bool { return p.hasDeadline }
+
 // Demote turns the warnings that have one of the codes into notices. The code of Refused also
 // covers its special cases.
 func Demote(problems []Problem, codes []string) {

@@ -82,8 +82,9 @@ type Problem struct {
 	// NeedsIntactStore hides the problem while the store may be damaged.
 	NeedsIntactStore bool `json:"-"`
 
-	wholeID   string // see DismissiblePart
-	isRefusal bool   // see AsRefusal
+	wholeID     string // see DismissiblePart
+	isRefusal   bool   // see AsRefusal
+	hasDeadline bool   // see WithDeadline
 }
 
 // AsNotice returns the problem with the severity Notice.

@@ -42,7 +42,7 @@ Exit status: 0 no problems, 1 problems, 2 wrong usage or login, 3 the registry d
 // Status returns the command "status".
 func Status() *cobra.Command {
 	registry := target.Registry{FreeArguments: true, GivesVerdict: true, AsksLocalServer: true}
-	var asJSON bool
+	var asJSON, isQuiet bool
 	cmd := &cobra.Command{
 		Use:         "status [URL]",
 		Short:       "List the problems of a running registry, and their remedies",
@@ -59,9 +59,14 @@ func Status() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if asJSON {
+			if isQuiet {
+				status.Notices = []problem.Problem{}
+			}
+			switch {
+			case isQuiet && status.Verdict == problem.OK:
+			case asJSON:
 				err = (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), status)
-			} else {
+			default:
 				err = printStatus(cmd.OutOrStdout(), status, &registry)
 			}
 			if err == nil && status.Verdict != problem.OK {
@@ -72,6 +77,7 @@ func Status() *cobra.Command {
 	}
 	registry.Attach(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVarP(&isQuiet, "quiet", "q", false, "omit the notices, and print nothing if there is no problem, as for cron")
 	return cmd
 }
 

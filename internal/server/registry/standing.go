@@ -47,6 +47,9 @@ func (h *Registry) backupStatus() bucket.Status {
 	return bucket.Status{Standing: bucket.Current}
 }
 
+// IsDrill reports whether this registry is a read-only copy that a drill has restored.
+func (h *Registry) IsDrill() bool { return h.backupStatus().State == bucket.StateDrill }
+
 // suspended returns the reason why the backup or the clock currently forbids writes to the
 // registry, or "". For example, a registry that was restored as a drill is read-only.
 func (h *Registry) suspended() string {

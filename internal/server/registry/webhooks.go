@@ -12,7 +12,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -78,7 +77,7 @@ var eventsInMemory = problem.Define("webhook-queue-in-memory", problem.Notice)
 // event has waited for longer than grace.
 func (h *Registry) WebhookProblems(grace time.Duration) []problem.Problem {
 	list := h.Notifier.Problems(grace)
-	if h.backupStatus().State != bucket.StateDrill {
+	if !h.IsDrill() {
 		list = append(list, h.Notifier.LossProblems()...)
 	}
 	if err := h.whyEventsAreVolatile(); err != nil {

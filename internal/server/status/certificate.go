@@ -10,9 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 var noCipherSuite = problem.Define("certificate-no-cipher-suite", problem.Warning)
@@ -31,23 +29,6 @@ func (m *Monitor) certificateProblems(ctx context.Context) ([]problem.Problem, e
 // intermediatesKey names the record with the intermediate certificates that a registry last served.
 const intermediatesKey = "elliptics-registry:intermediates"
 
-// intermediatesMemory implements certs.Memory.
-type intermediatesMemory struct {
-	records  *store.Records
-	readOnly bool
-}
-
-func (m intermediatesMemory) Load(ctx context.Context) ([]byte, error) {
-	return m.records.Load(ctx, intermediatesKey)
-}
-
-func (m intermediatesMemory) Save(ctx context.Context, value []byte) error {
-	if m.readOnly {
-		return nil
-	}
-	return m.records.Save(ctx, intermediatesKey, value)
-}
-
 // syncIntermediates ignores errors, because other checks report the storage, and the next call
 // tries again.
 func (m *Monitor) syncIntermediates(ctx context.Context) {
@@ -56,7 +37,7 @@ func (m *Monitor) syncIntermediates(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, ready.ProbeTimeout)
 	defer cancel()
-	_ = m.tls.Files.SyncIntermediates(ctx, intermediatesMemory{m.registry.Records, options.ReadOnly(m.config)})
+	_ = m.tls.Files.SyncIntermediates(ctx, m.record(intermediatesKey))
 }
 
 // newClientCACheck returns a check of the CAs that verify the certificates of clients.

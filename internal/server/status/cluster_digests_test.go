@@ -70,3 +70,12 @@ policy:
 		require.Equal(t, hex.EncodeToString(sum[:8]), digestsOfFiles(s)[part], "tag the new fields of %s with omitempty", part)
 	}
 }
+
+func TestWebhooksAreComparedWithTheirTagsAndProblems(t *testing.T) {
+	plain := []config.Endpoint{{Format: "chat"}}
+	earlier := sha256.Sum256([]byte("false chat [] {[] [] false} []\n"))
+	for _, other := range [][]config.Endpoint{{{Format: "chat", Tags: []string{"v*"}}}, {{Format: "chat", Problems: true}}} {
+		require.NotEqual(t, describeWebhookSelections(plain), describeWebhookSelections(other))
+		require.Equal(t, hex.EncodeToString(earlier[:]), describeWebhooks(other))
+	}
+}

@@ -17,15 +17,16 @@ import (
 // cluster. Add new keys here: digestsOfFiles cannot gain any, because earlier versions would take
 // them for differences.
 func (m *Monitor) comparedSettings(ctx context.Context) map[string]cluster.Setting {
-	c := m.config
+	c, endpoints := m.config, m.loaded.Load().Config.Notifications.Endpoints
 	settings := map[string]cluster.Setting{
-		"storage.elliptics.namespace":       {Value: m.settings.Storage.WithDefaults().Namespace, IsRequired: true},
-		"http.prefix":                       {Value: c.HTTP.Prefix},
-		"storage.delete":                    {Value: fmt.Sprint(c.Storage.Delete.Enabled)},
-		"storage.maintenance.readonly":      {Value: fmt.Sprint(options.ReadOnly(c))},
-		"storage.maintenance.uploadpurging": {Value: fmt.Sprint(c.Storage.Maintenance.UploadPurging.Enabled, c.Storage.Maintenance.UploadPurging.Age)},
-		"notifications.endpoints":           {Value: describeWebhooks(m.loaded.Load().Config.Notifications.Endpoints)},
-		"log.audit":                         {Value: fmt.Sprint(c.Log.Audit != "")},
+		"storage.elliptics.namespace":                {Value: m.settings.Storage.WithDefaults().Namespace, IsRequired: true},
+		"http.prefix":                                {Value: c.HTTP.Prefix},
+		"storage.delete":                             {Value: fmt.Sprint(c.Storage.Delete.Enabled)},
+		"storage.maintenance.readonly":               {Value: fmt.Sprint(options.ReadOnly(c))},
+		"storage.maintenance.uploadpurging":          {Value: fmt.Sprint(c.Storage.Maintenance.UploadPurging.Enabled, c.Storage.Maintenance.UploadPurging.Age)},
+		"notifications.endpoints":                    {Value: describeWebhooks(endpoints)},
+		"notifications.endpoints (tags or problems)": {Value: describeWebhookSelections(endpoints)},
+		"log.audit":                                  {Value: fmt.Sprint(c.Log.Audit != "")},
 	}
 	if options.ReadOnly(c) {
 		return settings // This machine takes no uploads, so its http.secret does not matter.
@@ -38,11 +39,23 @@ func (m *Monitor) comparedSettings(ctx context.Context) map[string]cluster.Setti
 }
 
 // describeWebhooks returns a hash of the events that the endpoints get. It omits their URLs and
-// headers, which can hold secrets.
+// headers, which can hold secrets. Earlier versions compute it too, so it cannot gain a field.
 func describeWebhooks(endpoints []config.Endpoint) string {
 	hash := sha256.New()
 	for _, e := range endpoints {
 		fmt.Fprintln(hash, e.Disabled, e.Format, e.Repositories, e.Ignore, e.IgnoredMediaTypes)
+	}
+	return hex.EncodeToString(hash.Sum(nil))
+}
+
+// describeWebhookSelections returns a hash of the keys that describeWebhooks omits. It skips the
+// endpoints without them, so that a missing endpoint is usually reported only once.
+func describeWebhookSelections(endpoints []config.Endpoint) string {
+	hash := sha256.New()
+	for i, e := range endpoints {
+		if len(e.Tags) > 0 || e.Problems {
+			fmt.Fprintln(hash, i, e.Tags, e.Problems)
+		}
 	}
 	return hex.EncodeToString(hash.Sum(nil))
 }

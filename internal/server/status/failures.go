@@ -34,8 +34,8 @@ func (m *Monitor) hasOutage(ctx context.Context) bool {
 	return c.Status == ready.StatusUnavailable || c.NoQuorum || refusesWrites || err != nil
 }
 
-// Start regularly updates the evidence of problems, even if nobody asks for the
-// status. It first discards the errors of the startup.
+// Start regularly updates the evidence of problems, even if nobody asks for the status, and sends
+// the problems to webhooks. It first discards the errors of the startup.
 func (m *Monitor) Start(ctx context.Context) (stop func()) {
 	recordStop := m.recordStart(m.storage.OwnsDirectory)
 	m.traffic.Failures.Logged.Clear()
@@ -47,7 +47,9 @@ func (m *Monitor) Start(ctx context.Context) (stop func()) {
 			m.traffic.SaveHabits(traffic.HabitsInterval)
 		}
 	})
+	stopAlerts := loop.Start(ctx, m.sendAlerts)
 	return func() {
+		stopAlerts()
 		stopSweeps()
 		m.traffic.SaveHabits(0)
 		recordStop()

@@ -128,14 +128,19 @@ func (m *Monitor) isStarting() bool { return time.Since(m.started) < m.Grace.Sta
 
 // Check runs all checks for problems now, and returns the resulting status.
 func (m *Monitor) Check(ctx context.Context) problem.Status {
-	status := m.status(ctx, statusTimeout, (*problem.Monitor).Check)
+	status := m.statusOf(m.problems(ctx, statusTimeout, (*problem.Monitor).Check))
 	if status.Verdict != string(problem.Critical) {
 		status.Notices = append(status.Notices, m.unusedDismissals(ctx, status.Notices)...)
 	}
+	return m.withUnexplained(ctx, status)
+}
+
+// withUnexplained keeps a status from being more optimistic than /readyz, even if no check knows
+// the reason.
+func (m *Monitor) withUnexplained(ctx context.Context, status problem.Status) problem.Status {
 	if status.Verdict != problem.OK {
 		return status
 	}
-	// The status must never be more optimistic than /readyz, even if no check knows the reason.
 	c := m.ready.Condition(ctx)
 	if c.Status == ready.StatusOK || m.isStarting() && c.Status != ready.StatusCopying {
 		return status
@@ -150,10 +155,10 @@ func (m *Monitor) Check(ctx context.Context) problem.Status {
 // Recent returns the status for web pages and metrics. It is cheaper than Check, because
 // it reuses the result of each check until that result is outdated.
 func (m *Monitor) Recent(ctx context.Context) problem.Status {
-	return m.status(ctx, recentTimeout, (*problem.Monitor).Recent)
+	return m.statusOf(m.problems(ctx, recentTimeout, (*problem.Monitor).Recent))
 }
 
-func (m *Monitor) status(ctx context.Context, timeout time.Duration, list func(*problem.Monitor, context.Context) []problem.Problem) problem.Status {
+func (m *Monitor) problems(ctx context.Context, timeout time.Duration, list func(*problem.Monitor, context.Context) []problem.Problem) []problem.Problem {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	shared := make(chan []problem.Problem)
@@ -166,6 +171,10 @@ func (m *Monitor) status(ctx context.Context, timeout time.Duration, list func(*
 	}
 	problems := m.withoutUnsafeAdvice(slices.Concat(local, <-shared))
 	m.dismiss(ctx, problems)
+	return problems
+}
+
+func (m *Monitor) statusOf(problems []problem.Problem) problem.Status {
 	if members := m.members.Load(); members != nil {
 		return problem.NewStatus(problems, *members)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -159,8 +160,9 @@ func (m *Monitor) maintenanceProblems(ctx context.Context) (list []problem.Probl
 
 // taskProblems reports the background tasks that keep failing.
 func (m *Monitor) taskProblems(context.Context) (list []problem.Problem, _ error) {
+	isBucketFailing := m.registry.Backup != nil && m.registry.Backup.Status().State == bucket.StateFailing
 	for _, t := range m.registry.Records.Tasks().Statuses() {
-		hasOwnProblem := t.Name == "backup" || t.Name == "follow"
+		hasOwnProblem := t.Name == "backup" || t.Name == "follow" || (t.Name == "audit trail" && isBucketFailing)
 		if t.FailingFor() > m.Grace.Task && !hasOwnProblem {
 			remedy := "Remove the cause of the error. The task retries on its own."
 			if t.Name == "webhook" {

@@ -1,5 +1,5 @@
 // Package webhook sends the registry's events to HTTP endpoints: those of the configuration, and
-// the webhooks of teams.
+// the webhooks of teams. It also delivers the messages of package alerting, which have no queue.
 //
 // Each webhook has a queue, which outlives the endpoint that sends its events. The journal keeps a
 // copy of all queues on the disk, without the events of pulls and blobs.

@@ -54,7 +54,7 @@ type endpoint struct {
 	attempt func(context.Context, queuedEvent) (response, error)
 	pause   func(failures int) time.Duration
 
-	lastAttempt time.Time // its end; only the method run uses it
+	lastAttempt time.Time // its end; only the sender uses it
 
 	isFailing   atomic.Bool               // the last attempt to send an event has failed
 	nextAttempt atomic.Pointer[time.Time] // nil except during a pause

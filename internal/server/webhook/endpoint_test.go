@@ -172,7 +172,7 @@ func TestFailingReceiver(t *testing.T) {
 				n.SetEndpoints([]config.Endpoint{c})
 				e := n.endpoints[0]
 				e.client.Transport = receiverFunc(func(r *http.Request) (int, error) {
-					var received cloudEvent
+					var received cloudEvent[cloudEventData]
 					assert.NoError(t, json.NewDecoder(r.Body).Decode(&received))
 					switch age := time.Since(start); {
 					case received.Subject == "second" || age >= time.Hour:

@@ -90,19 +90,19 @@ func encodeEnvelope(e *event) ([]byte, error) {
 }
 
 // cloudEvent is an event in the structured JSON format of CloudEvents 1.0.
-type cloudEvent struct {
-	SpecVersion     string         `json:"specversion"`
-	ID              string         `json:"id"`
-	Source          string         `json:"source"`
-	Type            string         `json:"type"`
-	Subject         string         `json:"subject"`
-	Time            time.Time      `json:"time"`
-	DataContentType string         `json:"datacontenttype"`
-	Data            cloudEventData `json:"data"`
+type cloudEvent[Data any] struct {
+	SpecVersion     string    `json:"specversion"`
+	ID              string    `json:"id"`
+	Source          string    `json:"source"`
+	Type            string    `json:"type"`
+	Subject         string    `json:"subject"`
+	Time            time.Time `json:"time"`
+	DataContentType string    `json:"datacontenttype"`
+	Data            Data      `json:"data"`
 }
 
-// cloudEventData is the payload of a cloudEvent. Argo CD Image Updater depends on the names of the
-// first four fields.
+// cloudEventData is the payload for a pull or a change. Argo CD Image Updater depends on the names
+// of the first four fields.
 type cloudEventData struct {
 	Registry       string `json:"registry"`
 	Repository     string `json:"repository"`
@@ -130,7 +130,7 @@ func encodeCloudEvent(e *event) ([]byte, error) {
 	if target.Tag != "" {
 		subject += ":" + target.Tag
 	}
-	return json.Marshal(cloudEvent{
+	return json.Marshal(cloudEvent[cloudEventData]{
 		SpecVersion: "1.0", ID: e.ID, Source: e.via.origin().String(), Type: "elliptics-registry." + kind + "." + e.Action,
 		Subject: subject, Time: e.Timestamp.UTC(), DataContentType: "application/json",
 		Data: cloudEventData{

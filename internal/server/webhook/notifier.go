@@ -47,6 +47,8 @@ type Notifier struct {
 	endpoints []*endpoint
 	teams     teamEndpoints
 	queues    map[string]*queue // by owner.key, including those of stopped webhooks
+	// alertEndpoints get problems instead of events, and have no queues.
+	alertEndpoints []*endpoint
 
 	opt    Options
 	shared queues

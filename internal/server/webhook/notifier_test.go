@@ -49,7 +49,7 @@ func TestTargetURL(t *testing.T) {
 		queue := n.addIdle(config.Endpoint{Format: "cloudevents"})
 		n.source.Addr = "reg1:5000"
 		n.Notify(c.request, api.Event{Action: api.ActionPush, Repository: "app", Digest: d, Blob: c.blob})
-		var got cloudEvent
+		var got cloudEvent[cloudEventData]
 		require.NoError(t, json.Unmarshal(queue.next().body, &got))
 		require.Equal(t, c.want+d.String(), got.Data.URL)
 	}
@@ -73,7 +73,7 @@ func TestTagPatterns(t *testing.T) {
 			n.Notify(nil, e)
 		}
 		for _, queued := range queue.waiting {
-			var got cloudEvent
+			var got cloudEvent[cloudEventData]
 			require.NoError(t, json.Unmarshal(queued.body, &got))
 			events = append(events, strings.TrimPrefix(got.Type, "elliptics-registry.image.")+" "+got.Data.Tag)
 		}

@@ -15,9 +15,11 @@ func (n *Notifier) SetEndpoints(configured []config.Endpoint) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	configured = enabled(configured)
+	n.setAlertEndpoints(configured)
+	configured = slices.DeleteFunc(configured, func(c config.Endpoint) bool { return c.Problems })
 	running := make(map[string]*endpoint)
 	for _, e := range n.endpoints {
-		if slices.ContainsFunc(configured, func(c config.Endpoint) bool { return reflect.DeepEqual(e.Endpoint, withDefaults(c)) }) {
+		if e.isIn(configured) {
 			running[e.Name] = e
 			continue
 		}
@@ -43,6 +45,28 @@ func (n *Notifier) SetEndpoints(configured []config.Endpoint) {
 			delete(n.queues, key)
 		}
 	}
+}
+
+// setAlertEndpoints replaces n.alertEndpoints. It requires n.mu.
+func (n *Notifier) setAlertEndpoints(configured []config.Endpoint) {
+	for _, e := range n.alertEndpoints {
+		if !e.isIn(configured) {
+			e.task.Skip()
+		}
+	}
+	n.alertEndpoints = nil
+	for _, c := range configured {
+		if c.Problems {
+			e := newEndpoint(c, nil, n.opt.Tasks)
+			e.client.Transport = n.opt.transport
+			n.alertEndpoints = append(n.alertEndpoints, e)
+		}
+	}
+}
+
+// isIn reports whether the configuration has the endpoint without a change.
+func (e *endpoint) isIn(configured []config.Endpoint) bool {
+	return slices.ContainsFunc(configured, func(c config.Endpoint) bool { return reflect.DeepEqual(e.Endpoint, withDefaults(c)) })
 }
 
 // enabled returns the endpoints that are not disabled, with unique names. The configuration allows

@@ -22,15 +22,21 @@ var (
 // third of its lifetime, so that a short-lived token is not reported as soon as it is created.
 func ExpiringProblems(tokens []Token) []problem.Problem {
 	var expiring []string
+	hasRobot := false
 	for _, t := range tokens {
 		if t.ExpiresSoon(time.Now()) && time.Until(t.Expires) < t.Expires.Sub(t.Created)/3 {
 			expiring = append(expiring, fmt.Sprintf("%s of %s in %s", t.ID, t.For.Name, problem.Elapsed(t.Expires)))
+			hasRobot = hasRobot || IsAnyRobot(t.For.Name)
 		}
 	}
 	if len(expiring) == 0 {
 		return nil
 	}
-	return []problem.Problem{tokenExpiring.New("Tokens expire soon: "+problem.Examples(expiring), `Replace each token with "token rotate ID", and then run "token revoke ID".`)}
+	p := tokenExpiring.New("Tokens expire soon: "+problem.Examples(expiring), `Replace each token with "token rotate ID", and then run "token revoke ID".`)
+	if hasRobot {
+		p = p.WithDeadline()
+	}
+	return []problem.Problem{p}
 }
 
 // ExpiredProblems reports the tokens that have expired while they were in use.
