@@ -38,6 +38,7 @@ import (
 var effects = map[string]func(*testing.T){
 	"nodes":                  nodesAreReached,
 	"groups":                 groupsHoldReplicas,
+	"removedgroups":          removedGroupsAreNotMissed,
 	"namespace":              namespacesAreApart,
 	"embedded":               embeddedNeedsANode, // see the tests of package server
 	"sync":                   embeddedNeedsANode,

@@ -65,6 +65,9 @@ func (driverFactory) Create(ctx context.Context, parameters map[string]any) (sto
 		logger.Error("the storage cannot be reached yet", "error", err)
 	}
 	if mode == Serve {
+		if err := d.files.store.Groups().CheckListed(ctx); err != nil {
+			logger.Warn("the trash is not emptied, and writes get fewer replicas", "error", err)
+		}
 		d.files.startBackground(ctx, client)
 	}
 	return d, nil

@@ -33,6 +33,11 @@ func (d *fileDriver) begin(ctx context.Context, paths ...string) (leave func(), 
 			return nil, err
 		}
 	}
+	if d.mode == Collect {
+		if err := d.store.Groups().CheckListed(ctx); err != nil {
+			return nil, err
+		}
+	}
 	return d.limit.enter(ctx)
 }
 

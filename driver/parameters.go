@@ -37,6 +37,9 @@ type Parameters struct {
 	// TrashGrace is how long deleted content is kept for clients that are still reading it. It may
 	// be kept up to an hour longer. Default 1 h.
 	TrashGrace time.Duration
+	// RemovedGroups counts the groups that were removed from the store on purpose. Mode Collect and
+	// EmptyTrash fail if Groups lists only a minority of the store's other groups. Default 0.
+	RemovedGroups int
 }
 
 // check validates the parameters. It rejects the same values that are invalid in a configuration
@@ -55,7 +58,7 @@ func (p Parameters) check() error {
 		value int64
 	}{
 		{"WaitTimeout", int64(p.WaitTimeout)}, {"IOThreads", int64(p.IOThreads)}, {"NonblockingIOThreads", int64(p.NonblockingIOThreads)},
-		{"MaxThreads", int64(p.MaxThreads)}, {"TrashGrace", int64(p.TrashGrace)},
+		{"MaxThreads", int64(p.MaxThreads)}, {"TrashGrace", int64(p.TrashGrace)}, {"RemovedGroups", int64(p.RemovedGroups)},
 	} {
 		if field.value < 0 {
 			return fmt.Errorf("%s of %d: a positive number is expected, or 0 for the default", field.name, field.value)

@@ -21,10 +21,10 @@ func TestPlantedBugsAreFound(t *testing.T) {
 	)
 	bugs := []struct{ name, file, old, new, test, symptom string }{
 		{"a name without a record ends a walk", "walk.go", "if !isMissing {", "if !isMissing || BUG {", crash, "is lost|has failed"},
-		{"the factory lets a collection serve", "driver.go", "isRegistry {", "isRegistry || BUG {", model, "is lost|has written|has ignored a group"},
+		{"the factory lets a collection serve", "factory.go", "isRegistry {", "isRegistry || BUG {", model, "is lost|has written|has ignored a group"},
 		{"a collection needs only a majority", "driver.go", "AllGroups:    opt.Mode == Collect", "OLD && !BUG", model, "has ignored a group"},
 		{"a damaged record is missing", "errors.go", "d.mode != Collect", "OLD || BUG", damage, "is lost"},
-		{"a damaged listing is complete", "driver.go", "if d.mode == Collect", "OLD && !BUG", damage, "is lost"},
+		{"a damaged listing is complete", "files.go", "list = d.fs.ListAll", "if !BUG { OLD }", damage, "is lost"},
 		{"a collection renews", "renew.go", "d.mode != Serve", "(OLD && !BUG)", model, "a dry run has written"},
 		{"a collection condemns nothing", "renew.go", "d.mode != Collect", "OLD || BUG", "TestPushAfterEveryCrashOfACollection", "is lost"},
 		{"scrub removes the mark of damage", "../internal/store/check/sync_log.go", "if !repairable", "OLD && !BUG", damage, "is lost"},

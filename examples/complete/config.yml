@@ -128,6 +128,7 @@ storage:
     #hosts: [registry.internal]  # further names of this registry
     #reviewwindow: 22:00-06:00   # hours for garbage collection; default: any
     #catchuprate: 32MiB   # bytes per second for copying, verifying, and healing among groups, or off
+    #removedgroups: 0     # groups that were removed from the store on purpose
     #reviewrate: 100      # objects that garbage collection checks per second
     verify: monthly       # whether unused data is read to find damage; or never
     trashgrace: 1h        # how long deleted content is kept in the trash

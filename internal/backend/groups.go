@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // GroupsError is returned when at least one of the configured groups has no connected node.
@@ -58,19 +57,4 @@ func (s *Storage) CheckGroups(ctx context.Context) error {
 		}
 	}
 	return e
-}
-
-// RecordedGroups returns how many Elliptics groups the store had when one of the configured groups
-// was last marked as in sync. It returns 0 if no reachable group knows that number.
-func (s *Storage) RecordedGroups(ctx context.Context) (count int) {
-	tracker, ok := s.groups.(kv.SyncTracker)
-	if !ok || s.Node != nil {
-		return 0
-	}
-	for _, g := range s.groups.Groups() {
-		if state, err := tracker.SyncState(ctx, g); err == nil {
-			count = max(count, state.GroupCount, state.BootstrapCount)
-		}
-	}
-	return count
 }

@@ -70,6 +70,7 @@ func (d *decoder) checkEffects(c *Config) {
 	if d.storage.CatchUpRate != nil && len(d.storage.Groups) < 2 {
 		d.warn(prefix+"catchuprate", "no effect unless "+prefix+"groups lists several groups")
 	}
+	d.noEffect(d.storage.Embedded != "", "with an embedded node", prefix, "removedgroups")
 	if d.isSet(prefix + "maxthreads") {
 		d.unsupported = append(d.unsupported, prefix+"maxthreads")
 	}

@@ -135,6 +135,7 @@ type Driver struct {
 	ChunkSize            int
 	MaxThreads           int
 	TrashGrace           time.Duration
+	RemovedGroups        int
 }
 
 // WithDefaults returns a copy of d in which each zero field is set to its default.
@@ -230,6 +231,12 @@ var parameters = map[string]parameter{
 		groups, err := groupList(n)
 		p.Groups = groups
 		return err
+	}},
+	"removedgroups": {textForm, "the number of groups that were removed permanently, from 0 to 100", func(p *Parameters, n *yaml.Node) error {
+		s, _ := yamldoc.Text(n)
+		count, ok := parseNumber(s)
+		p.RemovedGroups = int(count)
+		return unexpectedIf(!ok || count < 0 || count > 100)
 	}},
 	"namespace": {textForm, "a name without NUL bytes", func(p *Parameters, n *yaml.Node) error {
 		p.Namespace, _ = yamldoc.Text(n)

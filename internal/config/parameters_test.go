@@ -135,6 +135,13 @@ var forms = map[string]struct {
 	"nonblockingiothreadnum": numbers(func(p config.Parameters) int { return p.NonblockingIOThreads },
 		100_001),
 	"maxthreads": numbers(func(p config.Parameters) int { return p.MaxThreads }, 100_001),
+	"removedgroups": {
+		good: []form{
+			{2, func(p config.Parameters) bool { return p.RemovedGroups == 2 }},
+			{"0", func(p config.Parameters) bool { return p.RemovedGroups == 0 }},
+		},
+		bad: []any{"", -1, 101, true, list(2, 3)},
+	},
 	"catchuprate": {
 		good: []form{
 			{"8MiB", func(p config.Parameters) bool { return p.CatchUpLimit() == 8<<20 }},

@@ -250,7 +250,7 @@ func TestOmittedGroupsAreAProblem(t *testing.T) {
 	}
 	all := start("1, 2, 3")
 	pushImage(t, all.url, "", "app", "1")
-	requireSoon(t, func() bool { return all.Storage().RecordedGroups(t.Context()) == 3 }, "the number of groups is not recorded")
+	requireSoon(t, func() bool { return all.Storage().Store().Groups().ExpectedGroups(t.Context()) == 3 }, "the number of groups is not recorded")
 	all.stop()
 
 	two := start("1, 2") // The manual says to remove a group in this way.
@@ -258,7 +258,10 @@ func TestOmittedGroupsAreAProblem(t *testing.T) {
 	two.stop()
 
 	one := configFile{http: fixedPort(t), elliptics: fmt.Sprintf("nodes: [%s]\ngroups: [1]", nodes)}.start(t)
-	one.status().Rehearse(t, "storage-groups-omitted", func(problem.Problem) { one.restartWith("groups: [1]", "groups: [1, 2, 3]") })
+	one.status().Rehearse(t, "storage-groups-omitted", func(p problem.Problem) {
+		require.Contains(t, p.Remedy, "removedgroups to 2")
+		one.restartWith("groups: [1]", "groups: [1]\n    removedgroups: 2")
+	})
 }
 
 // awaitNotice waits for a notice with the given code, whose cause contains text.

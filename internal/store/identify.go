@@ -171,7 +171,11 @@ const maxPath = 64 << 10
 // VerifyBalanced verifies that every group is balanced. Only then can a "not found" answer be
 // trusted. If a group is not known to be balanced, VerifyBalanced scans it for misplaced records of
 // this store. If it finds one, it returns an error that wraps kv.ErrDegraded and names the remedy.
+// It also fails if too few groups are listed (quorum.Groups.CheckListed).
 func (s *Records) VerifyBalanced(ctx context.Context) error {
+	if err := s.groups.CheckListed(ctx); err != nil {
+		return err
+	}
 	p, ok := s.groups.Store.(kv.Placer)
 	if !ok {
 		return nil

@@ -24,6 +24,7 @@ type KV struct {
 
 	maxRequests int  // see Options.OtherRequests
 	embedded    bool // see Options.Embedded
+	removed     int  // see Options.RemovedGroups
 	localNodes  localNodes
 	tracer      kv.Tracer // traces the requests; nil without tracing
 }
@@ -48,6 +49,8 @@ type Options struct {
 	NoChecksum bool
 	// Embedded is true if the only node is the embedded node of a registry.
 	Embedded bool
+	// RemovedGroups counts the groups that the operator has removed from the store on purpose.
+	RemovedGroups int
 }
 
 // OptionsFor returns the options that the driver's parameters specify, with defaults for the
@@ -57,7 +60,7 @@ func OptionsFor(d config.Driver) Options {
 	return Options{
 		Groups: d.Groups, Namespace: d.Namespace, Timeout: d.WaitTimeout,
 		ContentRequests: d.IOThreads, OtherRequests: d.NonblockingIOThreads,
-		NoChecksum: d.Flag(config.FlagNoChecksum),
+		NoChecksum: d.Flag(config.FlagNoChecksum), RemovedGroups: d.RemovedGroups,
 	}
 }
 
@@ -76,7 +79,7 @@ func New(client *elliptics.Client, opt Options) *KV {
 		flags = wire.IONoChecksum
 	}
 	s := &KV{
-		client: client, groups: opt.Groups, maxRequests: opt.OtherRequests, embedded: opt.Embedded,
+		client: client, groups: opt.Groups, maxRequests: opt.OtherRequests, embedded: opt.Embedded, removed: opt.RemovedGroups,
 		sessions: make(map[uint32]*elliptics.Session), raw: make(map[uint32]*elliptics.Session),
 		limiters: make(map[uint32]*limiter), placements: make(map[uint32]*placement),
 	}
@@ -99,7 +102,7 @@ func (s *KV) Groups() []uint32 { return s.groups }
 
 // Properties implements kv.Store.
 func (s *KV) Properties() kv.Properties {
-	return kv.Properties{Partitioned: true, MaxRequests: s.maxRequests}
+	return kv.Properties{Partitioned: true, Embedded: s.embedded, RemovedGroups: s.removed, MaxRequests: s.maxRequests}
 }
 
 func (s *KV) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {

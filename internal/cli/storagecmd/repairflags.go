@@ -80,6 +80,9 @@ func (f *repairFlags) run(cmd *cobra.Command, flags *local.Flags, tool repairToo
 	}
 	f.options.Bucket = func(store *images.Store) (fsck.Bucket, error) { return local.AttachBucket(settings, store) }
 	return local.WithStorage(cmd, settings, func(s *backend.Storage) error {
+		if err := s.Store().Groups().CheckListed(cmd.Context()); err != nil && !f.options.DryRun {
+			return err
+		}
 		return f.examine(cmd, s, tool)
 	})
 }

@@ -163,10 +163,13 @@ func (t *Registry) Run(cmd *cobra.Command, tool func(ImageOperator) error) error
 		return err
 	}
 	t.local = settings
-	return local.WithImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
+	return local.WithImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
 		operator := operators.Images(settings, store, nil, t.Settings.UnappliedRetention)
 		operator.By = "(" + strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") + ")"
 		if dryRun, _ := cmd.Flags().GetBool("dry-run"); !dryRun && !cli.OnlyReads(cmd) {
+			if err := s.Store().Groups().CheckListed(cmd.Context()); err != nil {
+				return err
+			}
 			if operator.Audit, err = local.ImageAuditor(settings); err != nil {
 				return err
 			}

@@ -114,21 +114,22 @@ func (m *Monitor) storageProblems(ctx context.Context) (list []problem.Problem, 
 	return list, nil
 }
 
-// omittedGroupProblems reports a configuration with fewer groups than the store has had. The store
-// keeps that number after a group was removed on purpose, so only a minority of it is a problem.
+// omittedGroupProblems reports a configuration with fewer groups than the store has.
 func (m *Monitor) omittedGroupProblems(ctx context.Context) ([]problem.Problem, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second) // A group that hangs is a problem of its own.
 	defer cancel()
-	listed, recorded := len(m.storage.Parameters.Groups), m.storage.RecordedGroups(ctx)
-	if listed >= recorded {
+	groups := m.registry.Records.Groups()
+	listed, expected := len(groups.IDs), groups.ExpectedGroups(ctx)
+	if listed >= expected {
 		return nil, nil
 	}
-	p := groupsOmitted.New(fmt.Sprintf("The store has been used with %d groups, but this registry lists only %d, so its writes get fewer copies", recorded, listed),
-		`Unless the other groups were removed permanently, list them and their nodes in storage.elliptics, restart the registry, and run "scrub".`)
-	if 2*listed >= recorded {
-		return []problem.Problem{p.AsNotice()}, nil
+	cause := fmt.Sprintf("The store has been used with %d groups, but this registry lists only %d, so its writes get fewer copies", expected, listed)
+	remedy := fmt.Sprintf(`List the other groups and their nodes in storage.elliptics, restart the registry, and run "scrub". `+
+		"If they were removed permanently, set storage.elliptics.removedgroups to %d instead.", groups.Properties.RemovedGroups+expected-listed)
+	if groups.CheckListed(ctx) == nil {
+		return []problem.Problem{groupsOmitted.New(cause, remedy).AsNotice()}, nil
 	}
-	return []problem.Problem{p.Dismissible(fmt.Sprint(m.storage.Parameters.Groups, recorded))}, nil
+	return []problem.Problem{groupsOmitted.New(cause+", and it collects no garbage", remedy)}, nil
 }
 
 // backfillAdvice returns the remedy for a backfill that has all the nodes that it needs.

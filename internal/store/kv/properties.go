@@ -18,6 +18,10 @@ type Properties struct {
 	OrderedBatches bool
 	// Subset means that the store omits some groups of the registry (see the type Subset).
 	Subset bool
+	// Embedded means that all groups are in the data directory of one registry.
+	Embedded bool
+	// RemovedGroups counts the groups that the operator has removed from the store on purpose.
+	RemovedGroups int
 	// MaxRequests is how many requests for small records a group takes at once, before further
 	// requests must wait. It is 0 if there is no limit.
 	MaxRequests int

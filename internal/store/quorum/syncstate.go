@@ -183,13 +183,16 @@ func (gs *Groups) checkInSync(ctx context.Context) error {
 	return nil
 }
 
-// CheckHealthy returns nil if a "not found" answer can be trusted. That requires that all groups
-// are in sync, and that no group has misplaced records (see kv.Placer). Otherwise it returns an
-// error that wraps ErrDegraded. Callers must call CheckHealthy before they remove or repair
-// anything.
+// CheckHealthy returns nil if a "not found" answer can be trusted. That requires that enough groups
+// are listed, that all of them are in sync, and that none has misplaced records (see kv.Placer).
+// Otherwise it returns an error that wraps ErrDegraded. Callers must call CheckHealthy before they
+// remove or repair anything.
 func (gs *Groups) CheckHealthy(ctx context.Context) error {
 	if gs.Properties.Subset {
 		return kv.ErrSubset
+	}
+	if err := gs.CheckListed(ctx); err != nil {
+		return err
 	}
 	if err := gs.checkInSync(ctx); err != nil {
 		return err
