@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/storemetrics"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -24,14 +25,14 @@ import (
 )
 
 // namespace is the prefix of every metric.
-const namespace = "elliptics_registry"
+const namespace = storemetrics.Namespace
 
 // Sources are the functions that provide values at each scrape. If a function is nil, the metrics
 // that depend on it are omitted.
 type Sources struct {
 	Version, Commit string
 	Problems        func() []problem.Problem
-	Health          func() Health
+	Health          func() storemetrics.Health
 	Cluster         func() (Cluster, bool) // returns false while the status is unknown
 	Nodes           func() []elliptics.RemoteStatus
 	Missing         func() []uint32 // the IDs of the Elliptics groups that have no reachable node
@@ -49,12 +50,6 @@ type Sources struct {
 	Lost            func() uint64         // the number of webhook events that were dropped
 }
 
-// Health is the state that /readyz reports.
-type Health struct {
-	Ready, Degraded bool
-	Groups          []GroupHealth
-}
-
 // Cluster is the status of a cluster, as one member sees it.
 type Cluster struct {
 	Machines, Votes, Up, Complete, Diverged int
@@ -67,12 +62,6 @@ type Cluster struct {
 	// Compared is when this member last finished comparing its data with the other members. It is
 	// zero before the first comparison.
 	Compared time.Time
-}
-
-// GroupHealth is the state of an Elliptics group, which is one replica of the data.
-type GroupHealth struct {
-	Group                           uint32
-	Up, Full, ReadOnly, Backfilling bool
 }
 
 // Check is the result of the last run of the maintenance command fsck or scrub.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/storemetrics"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -39,7 +40,9 @@ func everything() metrics.Sources {
 			return []problem.Problem{{Code: "of-a-later-version", Severity: problem.Warning}}
 		},
 		Version: "1.0", Commit: "abc",
-		Health:  func() metrics.Health { return metrics.Health{Groups: []metrics.GroupHealth{{Group: 1, Up: true}}} },
+		Health: func() storemetrics.Health {
+			return storemetrics.Health{Groups: []storemetrics.GroupHealth{{Group: 1, Up: true}}}
+		},
 		Cluster: func() (metrics.Cluster, bool) { return metrics.Cluster{Machines: 3}, true },
 		Missing: func() []uint32 { return nil },
 		Nodes: func() []elliptics.RemoteStatus {

@@ -17,11 +17,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/storemetrics"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/lag"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -345,11 +345,11 @@ func failingTasks(statuses []task.Status) (names []string) {
 }
 
 // Metrics returns the state that /readyz currently reports, in the form that the metrics use.
-func (r *Readiness) Metrics() metrics.Health {
+func (r *Readiness) Metrics() storemetrics.Health {
 	c := r.Condition(context.Background())
-	h := metrics.Health{Ready: c.Status != StatusUnavailable && c.Status != StatusOutdated && !c.NoQuorum, Degraded: c.Status == StatusDegraded}
+	h := storemetrics.Health{Ready: c.Status != StatusUnavailable && c.Status != StatusOutdated && !c.NoQuorum, Degraded: c.Status == StatusDegraded}
 	for _, g := range c.Groups {
-		h.Groups = append(h.Groups, metrics.GroupHealth{
+		h.Groups = append(h.Groups, storemetrics.GroupHealth{
 			Group: g.Group, Up: g.State != GroupUnreachable, Full: g.State == GroupFull, ReadOnly: g.State == GroupReadOnly, Backfilling: g.backfilling,
 		})
 	}

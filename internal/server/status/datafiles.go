@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groupcheck"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
 )
@@ -64,7 +65,7 @@ func (m *Monitor) lostRecordProblems(ctx context.Context) ([]problem.Problem, er
 // withoutUnsafeAdvice drops the advice to remove another copy of the images, unless the store is
 // known to be undamaged. A repair can discard lost records, so their loss counts permanently.
 func (m *Monitor) withoutUnsafeAdvice(problems []problem.Problem) []problem.Problem {
-	signs := []problem.Kind{contentLost, storageDamaged, damageLeft, filesMissing, directoryMissing, storageReadOnly, storageTakenOver, Unavailable, problem.Incomplete}
+	signs := []problem.Kind{contentLost, groupcheck.Damaged, damageLeft, filesMissing, directoryMissing, storageReadOnly, storageTakenOver, Unavailable, problem.Incomplete}
 	mayBeDamaged := slices.ContainsFunc(problems, func(p problem.Problem) bool {
 		return slices.ContainsFunc(signs, func(k problem.Kind) bool { return k.Code == p.Code })
 	})

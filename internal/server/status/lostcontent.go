@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groupcheck"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
@@ -14,9 +15,8 @@ import (
 )
 
 var (
-	contentLost    = problem.Define("storage-content-lost", problem.Critical)
-	storageDamaged = problem.Define("storage-damaged", problem.Warning)
-	filesDamaged   = problem.Define("storage-files-damaged", problem.Notice)
+	contentLost  = problem.Define("storage-content-lost", problem.Critical)
+	filesDamaged = problem.Define("storage-files-damaged", problem.Notice)
 )
 
 // legacyLossKey names the record in which earlier versions stored when they last found lost
@@ -55,7 +55,7 @@ func (m *Monitor) damageProblems(ctx context.Context) (list []problem.Problem, _
 		list = append(list, contentLost.New("Stored content is damaged or missing in every replica. This affects at least "+distinctExamples(images), remedy))
 	}
 	if len(others) > 0 {
-		list = append(list, storageDamaged.New("Stored data is damaged: "+distinctExamples(others), m.damageRemedy(ctx, findings)))
+		list = append(list, groupcheck.Damaged.New("Stored data is damaged: "+distinctExamples(others), m.damageRemedy(ctx, findings)))
 	}
 	return list, err
 }

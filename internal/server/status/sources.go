@@ -5,18 +5,18 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groupcheck"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
 // ProblemSources returns the checks that detect problems. Together, their results are the
 // registry's status, which the command "status" shows. A feature that can have problems adds its
 // check to this list.
 func (m *Monitor) problemSources() []problem.Source {
-	return []problem.Source{
+	catchesUp := m.storage.Parameters.CatchUpLimit() > 0 && !options.ReadOnly(m.settings.Config)
+	return append(groupcheck.Sources(m.registry.Records, catchesUp), []problem.Source{
 		{Name: "the storage", Check: m.storageProblems},
-		{Name: "the list of groups", Check: m.omittedGroupProblems, Interval: time.Minute},
-		{Name: "the replicas of the groups", Check: m.groupNotices, Shared: true, Interval: 5 * time.Second},
-		{Name: "damaged replicas", Check: m.replicaProblems, Shared: true, Interval: 5 * time.Second},
 		{Name: "the configuration", Check: m.reloadProblems},
 		{Name: "the configuration file", Check: m.configFileProblems, Interval: 5 * time.Second},
 		{Name: "the files of keys and CAs", Check: m.startFileProblems, Interval: 5 * time.Second},
@@ -83,7 +83,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the pulls of delayed tags", Check: m.delayedPullProblems, Interval: 5 * time.Second},
 		{Name: "the exceptions of pull rules", Check: m.registry.PullRules.ExceptionProblems, Shared: true, Interval: 30 * time.Second},
 		{Name: "the pull rules", Check: m.forecastProblems, Shared: true, Interval: usageInterval},
-	}
+	}...)
 }
 
 // clusterProblems reports the problems of the cluster as a whole, and the local problems of each

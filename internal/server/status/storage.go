@@ -23,7 +23,6 @@ var Unavailable = problem.Define("registry-unavailable", problem.Critical)
 var (
 	storageUnreachable = problem.Define("storage-unreachable", problem.Warning)
 	storageBackfilling = problem.Define("storage-backfilling", problem.Warning)
-	groupsOmitted      = problem.Define("storage-groups-omitted", problem.Warning)
 	storageReadOnly    = problem.Define("storage-read-only", problem.Critical)
 	storageTakenOver   = problem.Define("storage-taken-over", problem.Critical)
 	storageFull        = problem.Define("storage-full", problem.Critical)
@@ -112,24 +111,6 @@ func (m *Monitor) storageProblems(ctx context.Context) (list []problem.Problem, 
 		list = append(list, storageNearlyFull.New(fmt.Sprintf("Only %s of the disk is free.", humanize.IBytes(uint64(free))), freeSpace))
 	}
 	return list, nil
-}
-
-// omittedGroupProblems reports a configuration with fewer groups than the store has.
-func (m *Monitor) omittedGroupProblems(ctx context.Context) ([]problem.Problem, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second) // A group that hangs is a problem of its own.
-	defer cancel()
-	groups := m.registry.Records.Groups()
-	listed, expected := len(groups.IDs), groups.ExpectedGroups(ctx)
-	if listed >= expected {
-		return nil, nil
-	}
-	cause := fmt.Sprintf("The store has been used with %d groups, but this registry lists only %d, so its writes get fewer copies", expected, listed)
-	remedy := fmt.Sprintf(`List the other groups and their nodes in storage.elliptics, restart the registry, and run "scrub". `+
-		"If they were removed permanently, set storage.elliptics.removedgroups to %d instead.", groups.Properties.RemovedGroups+expected-listed)
-	if groups.CheckListed(ctx) == nil {
-		return []problem.Problem{groupsOmitted.New(cause, remedy).AsNotice()}, nil
-	}
-	return []problem.Problem{groupsOmitted.New(cause+", and it collects no garbage", remedy)}, nil
 }
 
 // backfillAdvice returns the remedy for a backfill that has all the nodes that it needs.
