@@ -161,7 +161,8 @@ garbage-collect finds the garbage. --now then removes what Distribution has dele
 			case !now:
 				return fmt.Errorf("%w; to keep that layout, run Distribution's own garbage-collect, and then this command with --now", err)
 			}
-			return local.WithStorage(cmd, settings, func(s *backend.Storage) error { return emptyDriverTrash(cmd, s, dry, &report) })
+			purging := settings.Config.Storage.Maintenance.UploadPurging
+			return local.WithStorage(cmd, settings, func(s *backend.Storage) error { return emptyDriverTrash(cmd, s, purging, dry, &report) })
 		}),
 	}
 	flags.AddWithLookup(cmd)

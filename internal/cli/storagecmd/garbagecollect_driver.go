@@ -1,6 +1,7 @@
 package storagecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,17 +13,23 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driveruploads"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // emptyDriverTrash is "garbage-collect --now" for Distribution's layout. It never marks or sweeps.
-func emptyDriverTrash(cmd *cobra.Command, s *backend.Storage, dry bool, flags *cli.ReportFlags) (err error) {
+func emptyDriverTrash(cmd *cobra.Command, s *backend.Storage, purging config.UploadPurging, dry bool, flags *cli.ReportFlags) (err error) {
 	report := CollectReport{DryRun: dry, Now: true, Begun: time.Now().UTC(), Retention: []gc.Expired{}, Items: []collectItem{}, Unfinished: []gc.UnfinishedUpload{}}
 	empty := func(records *store.Records) (err error) {
 		report.Chunks, err = emptyTrashNow(cmd.Context(), records)
-		return err
+		if err != nil && !errors.Is(err, store.ErrSkipped) {
+			return err
+		}
+		return errors.Join(err, addKeptUploads(cmd.Context(), records, purging, &report))
 	}
 	if dry {
 		err = s.Store().WithScratch(empty)
@@ -54,12 +61,22 @@ func emptyTrashNow(ctx context.Context, records *store.Records) (chunks int, err
 	return due.Chunks + rest.Chunks, err
 }
 
+// addKeptUploads adds the uploads that emptyTrashNow has not removed to the report.
+func addKeptUploads(ctx context.Context, records *store.Records, purging config.UploadPurging, r *CollectReport) error {
+	uploads, err := driveruploads.Kept(ctx, records, cmp.Or(purging.Age, driveruploads.DefaultPurgeAge))
+	for _, u := range uploads[:min(len(uploads), maxItems)] {
+		r.Unfinished = append(r.Unfinished, gc.UnfinishedUpload(u))
+	}
+	return err
+}
+
 func printEmptied(w io.Writer, s *backend.Storage, r *CollectReport) {
 	verb := "removed"
 	if r.DryRun {
 		verb = "would remove"
 	}
 	fmt.Fprintf(w, "%s %s of content that Distribution has deleted\n", verb, cli.Plural(r.Chunks, "chunk"))
+	local.PrintUnfinished(w, r.Unfinished)
 	if r.DryRun || s.Parameters.Embedded != "" {
 		return
 	}
