@@ -46,17 +46,21 @@ func New(ctx context.Context, client *elliptics.Client, p Parameters, opt Option
 // makeDriver returns a driver whose background work has not started. The defaults of p must be
 // applied already. The driver calls atEnd when it stops.
 func makeDriver(ctx context.Context, client *elliptics.Client, p config.Parameters, opt Options, atEnd func() error) (*Driver, error) {
-	f, err := newFileDriver(groups.New(client, groups.OptionsFor(p.Driver)), p.Driver, opt)
+	replicas := groups.New(client, groups.OptionsFor(p.Driver))
+	f, err := newFileDriver(replicas, p, opt)
 	if err != nil {
 		return nil, err
 	}
 	f.atEnd = atEnd
 	f.stopCatchingUp = startCatchingUp(f.store, opt.Mode, p, func() uint64 { return groups.Connects(client) })
+	if opt.Mode == Serve {
+		f.stopMetrics = exportMetrics(client, replicas, f.store, p.CatchUpLimit() > 0)
+	}
 	f.stop = context.AfterFunc(ctx, f.close)
 	return &Driver{base.Base{StorageDriver: f}, f}, nil
 }
 
-func newFileDriver(replicas kv.Store, p config.Driver, opt Options) (*fileDriver, error) {
+func newFileDriver(replicas kv.Store, p config.Parameters, opt Options) (*fileDriver, error) {
 	if opt.Logger == nil {
 		opt.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -66,6 +70,8 @@ func newFileDriver(replicas kv.Store, p config.Driver, opt Options) (*fileDriver
 	records, err := store.New(replicas, store.Options{
 		ChunkSize:    p.ChunkSize,
 		TrashGrace:   p.TrashGrace,
+		WriteMemory:  p.WriteMemory,
+		ReadMemory:   p.ReadMemory,
 		AllGroups:    opt.Mode == Collect,
 		NoCompaction: opt.Mode == Collect, // A dry run must not write.
 		ReadOrder:    p.ReadOrder(),
@@ -101,22 +107,24 @@ func (d *Driver) ReaderRange(ctx context.Context, path string, offset, length in
 // removed chunks. A registry, and every driver from New, also does this periodically.
 func (d *Driver) EmptyTrash(ctx context.Context) (chunks int, err error) {
 	r, err := d.files.store.EmptyTrash(ctx)
-	return r.Chunks, err
+	return r.Chunks, withRemedy(err)
 }
 
 // fileDriver implements the driver's operations. Driver wraps it in base.Base.
 type fileDriver struct {
-	store   *store.Records
-	fs      *driverfs.FS // the file system on top of store
-	atEnd   func() error
-	limit   limiter
-	mode    Mode
-	logger  *slog.Logger
-	now     func() time.Time
-	stop    func() bool
-	uploads uploadCache
+	store     *store.Records
+	fs        *driverfs.FS // the file system on top of store
+	atEnd     func() error
+	limit     limiter
+	mode      Mode
+	logger    *slog.Logger
+	now       func() time.Time
+	stop      func() bool
+	uploads   uploadCache
+	readBacks requestMap[*readBack]
 
 	stopCatchingUp func()
+	stopMetrics    func() // nil without metrics
 
 	mu             sync.Mutex // guards the following fields
 	isClosed       bool

@@ -57,8 +57,8 @@ var effects = map[string]func(*testing.T){
 	"trashgrace":             trashIsKept,
 	"stalltimeout":           func(*testing.T) {}, // used by serve only: see the tests of package server
 	"hosts":                  func(*testing.T) {}, // also used only by serve
-	"writememory":            func(*testing.T) {},
-	"readmemory":             func(*testing.T) {},
+	"writememory":            uploadsShareMemory,
+	"readmemory":             downloadsShareMemory,
 	"keepdeleted":            func(*testing.T) {}, // used only by serve and the maintenance commands
 	"reviewwindow":           func(*testing.T) {},
 	"verify":                 func(*testing.T) {},

@@ -6,8 +6,11 @@ import (
 
 	storagedriver "github.com/distribution/distribution/v3/registry/storage/driver"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // distributionError converts an error of package driverfs to the type that Distribution expects.
@@ -16,7 +19,28 @@ func distributionError(path string, err error) error {
 	if isNotFound(err) {
 		return notFound(path)
 	}
-	return err
+	return withRemedy(err)
+}
+
+// withRemedy adds the advice for a failure of the groups, because Distribution has no status that
+// could give it. It returns other errors unchanged.
+func withRemedy(err error) error {
+	var remedy string
+	switch {
+	case kv.IsNoSpace(err):
+		remedy = `enlarge the disk, or delete images, collect garbage, and run "elliptics-registry garbage-collect --now"; ` + kv.RemedyFullServer
+	case kv.IsRejected(err):
+		remedy = kv.RemedyRejected
+	case errors.Is(err, kv.ErrReadOnly):
+		remedy = "check the disk and the log of that group's server, and restart the server"
+	case errors.Is(err, quorum.ErrBackfilling):
+		remedy = "keep all nodes and a registry running until the backfill has finished"
+	case errors.Is(err, elliptics.ErrNoRoute):
+		remedy = "start the nodes that are down, or check the network"
+	default:
+		return err
+	}
+	return fmt.Errorf("%w; %s", err, remedy)
 }
 
 func isNotFound(err error) bool {

@@ -31,7 +31,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		{"a rebuild restores no names", files + "check_listings.go", "j.restored.Apply(e)", "if !BUG { OLD }", damage, "is lost"},
 		{"a damaged link stays", files + "check_dir.go", "c.opt.Derive == nil", "OLD || BUG", damage, "has failed"},
 		{"a writer trusts a damaged journal", files + "directory.go", "!d.Damaged()", "(OLD || BUG)", "TestReuseOfDamagedDirectories", "is lost"},
-		{"a writer logs no intent", files + "writer.go", "w.sent.Chunks() < w.covered", "OLD || BUG", crash, "has leaked"},
+		{"a writer logs no intent", "../internal/store/send_intent.go", "x := format.Extent{ID: extent,", "if BUG { return nil }; OLD", crash, "has leaked"},
 		{
 			"a tag is taken for an upload", "../internal/distribution/distpath/upload.go", "if i < 0 ||", "if BUG { i = strings.Index(path, sep) }; OLD",
 			"TestAnswersEqualThoseOfFilesystem", "Not equal",

@@ -10,8 +10,14 @@ import (
 // uploadCache holds the version of an upload that an HTTP request has last read or committed, until
 // that request ends. Distribution looks at the files of an upload a dozen times in one request, and
 // all of them are in one record. Writes do not rely on the cache: they read the record again.
-type uploadCache struct {
-	versions sync.Map // maps an uploadKey to a *driverfs.File, which is nil after a move
+//
+// The version is nil after a move or a deletion. For a verified copy that shares the content of its
+// upload, it is the version of that upload.
+type uploadCache = requestMap[*driverfs.File]
+
+// requestMap holds a value for each upload and HTTP request, until that request ends.
+type requestMap[V any] struct {
+	values sync.Map // maps an uploadKey to a V
 }
 
 type uploadKey struct{ request, session string }
@@ -21,25 +27,25 @@ func keyOf(ctx context.Context, session string) uploadKey {
 	return uploadKey{request, session}
 }
 
-func (c *uploadCache) get(ctx context.Context, session string) (upload *driverfs.File, isKnown bool) {
-	v, isKnown := c.versions.Load(keyOf(ctx, session))
-	upload, _ = v.(*driverfs.File)
-	return upload, isKnown
+func (m *requestMap[V]) get(ctx context.Context, session string) (value V, isKnown bool) {
+	v, isKnown := m.values.Load(keyOf(ctx, session))
+	value, _ = v.(V)
+	return value, isKnown
 }
 
-func (c *uploadCache) put(ctx context.Context, session string, upload *driverfs.File) {
+func (m *requestMap[V]) put(ctx context.Context, session string, value V) {
 	key := keyOf(ctx, session)
 	if key.request == "" || ctx.Done() == nil { // Nothing would end the entry.
 		return
 	}
-	if _, wasKnown := c.versions.Swap(key, upload); !wasKnown {
-		context.AfterFunc(ctx, func() { c.versions.Delete(key) })
+	if _, wasKnown := m.values.Swap(key, value); !wasKnown {
+		context.AfterFunc(ctx, func() { m.values.Delete(key) })
 	}
 }
 
 // forget must precede any other change of the upload.
-func (c *uploadCache) forget(ctx context.Context, session string) {
-	c.versions.Delete(keyOf(ctx, session))
+func (m *requestMap[V]) forget(ctx context.Context, session string) {
+	m.values.Delete(keyOf(ctx, session))
 }
 
 // lookupUpload reads the record of an upload, unless the request knows it.

@@ -7,7 +7,6 @@ import (
 	"io"
 	"strconv"
 	"strings"
-	"time"
 
 	storagedriver "github.com/distribution/distribution/v3/registry/storage/driver"
 
@@ -29,19 +28,6 @@ func parseUpload(p string) (distpath.Upload, bool) {
 		return data, true
 	}
 	return u, ok
-}
-
-func isVerifiedCopy(p string) bool {
-	u, _ := distpath.ParseUpload(p)
-	_, ok := u.VerifiedCopy()
-	return ok
-}
-
-// startCopy creates the upload for a verified copy. With its start time, Distribution's purge of
-// uploads removes it after a crash.
-func (d *fileDriver) startCopy(ctx context.Context, u distpath.Upload) error {
-	started := d.now().UTC().AppendFormat(nil, time.RFC3339)
-	return d.fs.SetAttrs(ctx, u.Session, map[string][]byte{distpath.StartedAt: started}, true)
 }
 
 func hashStateAttr(algorithm string) string { return distpath.HashStates + "/" + algorithm }
@@ -132,32 +118,42 @@ func (d *fileDriver) putUploadData(ctx context.Context, u distpath.Upload, conte
 // moveUpload moves the data of an upload, unless it has the wrong digest, or differs from the
 // version that the request has verified.
 func (d *fileDriver) moveUpload(ctx context.Context, session, to string) error {
+	from := session
 	verified, _ := d.uploads.get(ctx, session)
+	if verified != nil {
+		from = verified.Info().Path // For a shared copy, that is its upload.
+	}
 	d.uploads.forget(ctx, session)
-	err := d.fs.MoveIf(ctx, session, to, func(upload *driverfs.File) error {
-		if verified != nil && verified.Info().Mtime != upload.Info().Mtime {
+	d.uploads.forget(ctx, from)
+	err := d.fs.MoveIf(ctx, from, to, func(upload *driverfs.File) error {
+		if verified != nil && !verified.HasContentOf(upload) {
 			return errors.New("another request has changed the upload; push the blob again")
 		}
 		return checkDigest(upload, to)
 	})
 	if err == nil {
 		d.uploads.put(ctx, session, nil)
+		d.uploads.put(ctx, from, nil)
 	}
 	return err
 }
 
 func (d *fileDriver) deleteUpload(ctx context.Context, session string) error {
-	if upload, isKnown := d.uploads.get(ctx, session); isKnown && upload == nil {
+	upload, isKnown := d.uploads.get(ctx, session)
+	if isKnown && upload == nil {
 		return driverfs.ErrNotExist
 	}
 	d.uploads.forget(ctx, session)
+	if isSharedCopy := isKnown && upload.Info().Path != session; isSharedCopy {
+		return nil
+	}
 	return d.fs.Delete(ctx, session)
 }
 
 // openUpload reads a file of an upload.
 func (d *fileDriver) openUpload(ctx context.Context, path string, u distpath.Upload, offset, length int64) (io.ReadCloser, error) {
 	if u.Rest == distpath.Data {
-		return d.openFile(ctx, u.Session, offset, length)
+		return d.readUpload(ctx, u.Session, offset, length)
 	}
 	b, _, err := d.uploadFile(ctx, path, u)
 	if err != nil {

@@ -11,6 +11,13 @@ import (
 )
 
 func (d *fileDriver) Writer(ctx context.Context, p string, appending bool) (storagedriver.FileWriter, error) {
+	if w := d.sharedCopy(ctx, p); w != nil && !appending {
+		return w, nil
+	}
+	return d.writer(ctx, p, appending)
+}
+
+func (d *fileDriver) writer(ctx context.Context, p string, appending bool) (storagedriver.FileWriter, error) {
 	leave, err := d.begin(ctx, p)
 	if err != nil {
 		return nil, err
@@ -56,7 +63,10 @@ func (d *fileDriver) uploadWriter(ctx context.Context, p string, u distpath.Uplo
 		if err != nil {
 			return nil, err
 		}
-		return upload.Resume(), nil
+		if upload.Info().Path != u.Session { // A shared copy has no record of its own.
+			return nil, errUploadPath(p)
+		}
+		return upload.Resume(ctx), nil
 	}
 	d.uploads.forget(ctx, u.Session)
 	if isVerifiedCopy(p) {
@@ -77,10 +87,15 @@ type fileWriter struct {
 	isCommitted bool
 }
 
+func (w *fileWriter) Write(p []byte) (int, error) {
+	n, err := w.Writer.Write(p)
+	return n, withRemedy(err)
+}
+
 func (w *fileWriter) Commit(ctx context.Context) error {
 	w.uploads.forget(w.ctx, w.session)
 	if err := w.Writer.Commit(ctx); err != nil {
-		return err
+		return withRemedy(err)
 	}
 	w.isCommitted = true
 	if w.session != "" {
@@ -91,7 +106,7 @@ func (w *fileWriter) Commit(ctx context.Context) error {
 
 func (w *fileWriter) Cancel(ctx context.Context) error {
 	w.uploads.forget(w.ctx, w.session)
-	return w.Writer.Cancel(ctx)
+	return withRemedy(w.Writer.Cancel(ctx))
 }
 
 func (w *fileWriter) Close() error {
@@ -99,5 +114,5 @@ func (w *fileWriter) Close() error {
 	if !w.isCommitted {
 		w.uploads.forget(w.ctx, w.session)
 	}
-	return w.Writer.Close()
+	return withRemedy(w.Writer.Close())
 }

@@ -35,12 +35,43 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+// start runs the program with a configuration, and returns the address that replaces port 5000.
+func start(t *testing.T, text string) (address string) {
+	program, err := os.Executable()
+	require.NoError(t, err)
+	address = porttest.Address(t)
+	config := filepath.Join(t.TempDir(), "config.yml")
+	require.NoError(t, os.WriteFile(config, []byte(strings.ReplaceAll(text, "127.0.0.1:5000", address)), 0o600))
+	var log bytes.Buffer
+	cmd := exec.Command(program, "serve", config)
+	cmd.Env = append(os.Environ(), asProgram+"=1", "OTEL_TRACES_EXPORTER=none") // the default is a collector on localhost
+	cmd.Stderr = &log
+	require.NoError(t, cmd.Start())
+	t.Cleanup(func() {
+		require.NoError(t, cmd.Process.Kill())
+		_ = cmd.Wait() // returns an error, because the process was killed
+		if t.Failed() {
+			t.Log(log.String())
+		}
+	})
+	require.Eventually(t, func() bool { return status(t, "http://"+address+"/") != 0 }, 30*time.Second, 20*time.Millisecond)
+	return address
+}
+
+// status returns the HTTP status of a GET, or 0 without a response.
+func status(t *testing.T, url string) int {
+	resp, err := http.Get(url)
+	if err != nil {
+		return 0
+	}
+	require.NoError(t, resp.Body.Close())
+	return resp.StatusCode
+}
+
 // The program runs with its configuration and logins, and stores pushed data in Elliptics, where a
 // second instance can read it.
 func TestServesFromElliptics(t *testing.T) {
 	c := ellipticstest.Start(t, 1)
-	program, err := os.Executable()
-	require.NoError(t, err)
 	text, err := os.ReadFile("config.yml")
 	require.NoError(t, err)
 	hash, err := bcrypt.GenerateFromPassword([]byte("password"), bcrypt.MinCost)
@@ -50,31 +81,8 @@ func TestServesFromElliptics(t *testing.T) {
 	text = append(text, "auth: {htpasswd: {realm: test, path: '"+users+"'}}\n"...)
 
 	serve := func() string {
-		address := porttest.Address(t)
-		config := filepath.Join(t.TempDir(), "config.yml")
-		edit := strings.NewReplacer("127.0.0.1:1025:2", c.Remote(0), "127.0.0.1:5000", address)
-		require.NoError(t, os.WriteFile(config, []byte(edit.Replace(string(text))), 0o600))
-		var log bytes.Buffer
-		cmd := exec.Command(program, "serve", config)
-		cmd.Env = append(os.Environ(), asProgram+"=1", "OTEL_TRACES_EXPORTER=none") // the default is a collector on localhost
-		cmd.Stderr = &log
-		require.NoError(t, cmd.Start())
-		t.Cleanup(func() {
-			require.NoError(t, cmd.Process.Kill())
-			_ = cmd.Wait() // returns an error, because the process was killed
-			if t.Failed() {
-				t.Log(log.String())
-			}
-		})
-		url := "http://" + address
-		require.Eventually(t, func() bool {
-			resp, err := http.Get(url + "/v2/_catalog")
-			if err != nil {
-				return false
-			}
-			resp.Body.Close()
-			return resp.StatusCode == http.StatusUnauthorized
-		}, 30*time.Second, 20*time.Millisecond)
+		address := start(t, strings.ReplaceAll(string(text), "127.0.0.1:1025:2", c.Remote(0)))
+		require.Equal(t, http.StatusUnauthorized, status(t, "http://"+address+"/v2/_catalog"))
 		return "http://alice:password@" + address
 	}
 

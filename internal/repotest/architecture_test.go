@@ -67,7 +67,7 @@ func layerOf(dir string) int {
 // publicLibraries lists the third-party modules that each public package may import, because every
 // program that uses the package has to link them.
 var publicLibraries = map[string][]string{
-	"driver":                  {"github.com/distribution/distribution/v3", "github.com/sirupsen/logrus", "golang.org/x/sync"},
+	"driver":                  {"github.com/distribution/distribution/v3", "github.com/prometheus/client_golang", "github.com/sirupsen/logrus", "golang.org/x/sync"},
 	"elliptics":               {"github.com/cenkalti/backoff/v5", "golang.org/x/sync"},
 	"elliptics/ellipticstest": nil,
 	"elliptics/node":          {"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/time"},

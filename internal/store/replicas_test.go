@@ -64,7 +64,8 @@ func TestEveryReadRemembersADamagedReplica(t *testing.T) {
 				data := []byte("data")
 				header := make([]byte, format.ChunkDataAt(len(data)))
 				format.SealChunk(header, chunk, chunk, 0, "blob:x", data)
-				require.NoError(t, s.groups.WriteChunk(ctx, chunk, 0, [][]byte{header, data}, "blob:x", s.Now(), nil))
+				_, err := s.groups.StartChunk(ctx, chunk, 0, [][]byte{header, data}, "blob:x", s.Now(), nil)
+				require.NoError(t, err)
 
 				failReads(groups, tc.prefix, kv.ErrChecksum)
 				for range 30 { // A read need not wait for group 1.

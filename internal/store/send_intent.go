@@ -49,17 +49,6 @@ func (w *ContentWriter) logIntent(extent format.ContentID, chunks int) {
 	})
 }
 
-// LogSendIntent is for writers other than ContentWriter. It logs the next intent for an extent of
-// the named record's content. The earlier intents cover the given number of chunks, and the result
-// is the new number.
-func (s *Records) LogSendIntent(ctx context.Context, name string, content, extent format.ContentID, covered int) (int, error) {
-	chunks := max(firstIntentChunks, intentGrowth*covered)
-	if err := s.addIntent(ctx, s.clock.Next(), name, content, extent, chunks); err != nil {
-		return covered, err
-	}
-	return chunks, nil
-}
-
 func (s *Records) addIntent(ctx context.Context, ts format.Timestamp, name string, content, extent format.ContentID, chunks int) error {
 	// The extent's real size is not known yet, but removing it requires only the number of chunks.
 	// So pretend that each chunk has one byte.

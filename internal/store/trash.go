@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -50,6 +51,13 @@ func (s *Records) trashHour() int64 {
 // firstWaitingHour returns the oldest hour whose trash is still within the grace period.
 func (s *Records) firstWaitingHour() int64 {
 	return format.TrashHour(format.Timestamp(s.opt.Now().UnixNano()) - format.Timestamp(s.opt.TrashGrace))
+}
+
+// TrashBacklog returns how much more trash the next EmptyTrash would cover than the last one has, in
+// whole hours. It exceeds an hour only after an outage, or if the clock is ahead.
+func (s *Records) TrashBacklog(ctx context.Context) (time.Duration, error) {
+	cursor, _, err := s.TrashCursor(ctx)
+	return format.StartOfHour(s.firstWaitingHour()).Sub(format.StartOfHour(cursor)), err
 }
 
 // InitTrash writes the initial trash cursor (see TrashCursor) of a new store, to record that there

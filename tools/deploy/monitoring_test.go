@@ -11,7 +11,7 @@ func TestAlerts(t *testing.T) {
 	if err != nil {
 		t.Skip("promtool, of Debian's package prometheus, is not installed")
 	}
-	for _, args := range [][]string{{"check", "rules", "alerts.yml", "recommended.yml"}, {"test", "rules", "alerts_test.yml", "recommended_test.yml"}} {
+	for _, args := range [][]string{{"check", "rules", "alerts.yml", "recommended.yml", "distribution.yml"}, {"test", "rules", "alerts_test.yml", "recommended_test.yml", "distribution_test.yml"}} {
 		cmd := exec.Command(promtool, args...)
 		cmd.Dir = "../../deploy/monitoring"
 		if out, err := cmd.CombinedOutput(); err != nil {

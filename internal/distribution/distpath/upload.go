@@ -58,7 +58,7 @@ func (u Upload) HashState() (algorithm string, offset int64, ok bool) {
 }
 
 // VerifiedCopy parses u.Rest as verified-<id>, and returns the data of the separate upload with
-// that ID. Releases of Distribution after 3.1.5 copy an upload there before they move it.
+// that ID. Since 3.2.0, Distribution copies a resumed upload there before it moves it.
 func (u Upload) VerifiedCopy() (data Upload, ok bool) {
 	id, ok := strings.CutPrefix(u.Rest, "verified-")
 	if !ok || !uuidPattern.MatchString(id) {

@@ -1,8 +1,10 @@
 package driverfs
 
 import (
+	"bytes"
 	"context"
 	"io"
+	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -53,6 +55,12 @@ func readable(r *format.Record) error {
 
 // Info describes the file.
 func (f *File) Info() Info { return infoOf(f.rec) }
+
+// HasContentOf reports whether both files consist of the same chunks, which never change, and the
+// same inline bytes.
+func (f *File) HasContentOf(other *File) bool {
+	return slices.Equal(f.rec.Content.Extents, other.rec.Content.Extents) && bytes.Equal(f.rec.Inline, other.rec.Inline)
+}
 
 // Attrs returns the attributes of the file, which must not be modified.
 func (f *File) Attrs() map[string][]byte { return f.rec.Attrs }

@@ -13,12 +13,11 @@ import (
 // FS is a filesystem in a Store. It is safe for concurrent use. Any number of FS values, in any
 // number of processes, may use the same groups.
 type FS struct {
-	store   *store.Records
-	opt     store.Options
-	groups  *quorum.Groups
-	clock   *format.Clock
-	dirs    *store.Journals
-	buffers *bufferPool
+	store  *store.Records
+	opt    store.Options
+	groups *quorum.Groups
+	clock  *format.Clock
+	dirs   *store.Journals
 
 	mu      sync.Mutex
 	writers map[string][]*Writer // open writers by path
@@ -30,7 +29,6 @@ func New(s *store.Records) *FS {
 	return &FS{
 		store: s, opt: opt, groups: s.Groups(), clock: s.Groups().Clock,
 		dirs:    store.NewJournals(s, format.FlagsDirLog, emptyDir),
-		buffers: newBufferPool(opt.ChunkSize),
 		writers: make(map[string][]*Writer),
 	}
 }

@@ -90,7 +90,7 @@ func (fs *FS) writeTombstone(ctx context.Context, rec *format.Record, ts format.
 		// Schedule the removal of the tombstone. This is only cleanup, so it runs in the
 		// background.
 		fs.groups.Tasks.Start(fs.opt.Timeout, func(ctx context.Context) {
-			ctx, cancel := fs.store.Detach(ctx) // let the store's Close wait for this task instead of canceling it
+			ctx, cancel := fs.store.Detach(kv.UseReserve(ctx)) // The store's Close waits for this task.
 			defer cancel()
 			if err := fs.store.AddTrash(ctx, e); err != nil {
 				fs.groups.Warn("trash", "cannot schedule the removal of a tombstone", "path", rec.Name, "error", err)
@@ -100,9 +100,9 @@ func (fs *FS) writeTombstone(ctx context.Context, rec *format.Record, ts format.
 	return fs.unlink(ctx, rec.Name, ts)
 }
 
-// Delete removes a file, or a directory with everything in it.
+// Delete removes a file, or a directory with everything in it. It also works on a full disk.
 func (fs *FS) Delete(ctx context.Context, p string) error {
-	ctx, cancel := fs.store.Detach(ctx)
+	ctx, cancel := fs.store.Detach(kv.UseReserve(ctx))
 	defer cancel()
 	return fs.store.Retry(ctx, "delete", p, func(ts format.Timestamp) error {
 		rec, err := fs.groups.ReadRecord(ctx, p)

@@ -23,7 +23,7 @@ func (fs *FS) Put(ctx context.Context, p string, data []byte) error {
 }
 
 func (fs *FS) putLarge(ctx context.Context, p string, data []byte) error {
-	w := fs.newWriter(p, nil)
+	w := fs.newWriter(ctx, p, nil)
 	if _, err := w.Write(data); err != nil {
 		w.abandon()
 		return err

@@ -11,23 +11,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// WriteChunk stores chunk n of the extent with the given ID in a majority of the groups.
+// StartChunk stores chunk n of the extent with the given ID in a majority of the groups.
 // sealedChunk holds the header from format.SealChunk, followed by the data. recordName names the
 // record that the chunk is written for. If done is not nil, it is called once the caller may reuse
-// the buffers in sealedChunk.
-func (gs *Groups) WriteChunk(ctx context.Context, id format.ContentID, n int, sealedChunk [][]byte, recordName string, ts format.Timestamp, done func()) error {
-	wait, err := gs.StartChunk(ctx, id, n, sealedChunk, recordName, ts, done)
-	if err != nil {
-		return err
-	}
-	if wait == nil {
-		return nil
-	}
-	return wait(ctx)
-}
-
-// StartChunk is like WriteChunk, but may return before the chunk is durable. The chunk is durable
-// once wait has returned nil, or immediately if wait itself is nil.
+// the buffers in sealedChunk. The chunk is durable once wait has returned nil, or immediately if
+// wait itself is nil.
 //
 // The caller may write a record that refers to the chunk without waiting. The chunk reaches the
 // disk first, so if the record survives a power failure, the chunk does too. However, the caller
