@@ -158,7 +158,7 @@ func (m *model) open(i int) *registry {
 // destination.
 func (m *model) look(ctx context.Context, key string, w kv.Write) {
 	if id, ok := strings.CutPrefix(key, "chunk:"); ok {
-		b := w.Data[1] // the block after the header
+		b := w.Data[min(1, len(w.Data)-1)] // Only a repair writes header and data as one part.
 		mid := string(b[len(b)/2 : len(b)/2+16])
 		i := strings.IndexByte(mid, 'v')
 		var v kvtest.Value
