@@ -154,7 +154,7 @@ func TestEllipticsPage(t *testing.T) {
 // the first push until the image's chunks have left the nodes.
 func TestDistributionPage(t *testing.T) {
 	t.Parallel()
-	replace := []string{":5001", ":" + freePort(t), "image.tar", imageTar(t)}
+	replace := []string{":5001", ":" + freePort(t), ":5002", ":" + freePort(t), "image.tar", imageTar(t)}
 	for i, printed := range []string{"127.0.0.1:1025", "127.0.0.1:1026", "127.0.0.1:1027"} {
 		n := runNode(t, "--group", strconv.Itoa(i+1), "--data", t.TempDir(), "--listen", "127.0.0.1:0")
 		replace = append(replace, printed, strings.TrimSuffix(n.addr, ":2"))
