@@ -8,11 +8,13 @@
 # The target "scanner" adds the program to the official image of Grype or Trivy, and runs "scan":
 #
 #   docker build --target scanner -t elliptics-registry-scanner .
-#   docker build --target scanner --build-arg SCANNER_IMAGE=docker.io/aquasec/trivy:0.70.0 -t elliptics-registry-scanner .
+#   docker build --target scanner --build-arg SCANNER_IMAGE=trivy -t elliptics-registry-scanner .
+#
+# SCANNER_IMAGE is one of the stages "grype" and "trivy", or any image with either program.
 #
 # tools/dist/image.go defines the same server image, and TestCompose in e2e compares the two.
 ARG GO_IMAGE=docker.io/library/golang:1.27
-ARG SCANNER_IMAGE=docker.io/anchore/grype:v0.110.0
+ARG SCANNER_IMAGE=grype
 
 FROM $GO_IMAGE AS build
 WORKDIR /src
@@ -52,6 +54,10 @@ HEALTHCHECK --interval=30s --timeout=15s --start-period=30s --retries=3 \
   CMD ["/usr/bin/elliptics-registry", "health", "--config", "/etc/elliptics-registry/config.yml"]
 ENTRYPOINT ["/usr/bin/elliptics-registry"]
 CMD ["serve", "--config", "/etc/elliptics-registry/config.yml", "--remember", "/var/lib/elliptics-registry-known/registry"]
+
+# Dependabot updates these two lines. It would not see the versions in an ARG.
+FROM docker.io/anchore/grype:v0.124.0 AS grype
+FROM docker.io/aquasec/trivy:0.77.0 AS trivy
 
 FROM $SCANNER_IMAGE AS scanner
 COPY --from=server /usr /usr

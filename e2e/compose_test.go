@@ -266,7 +266,9 @@ func (c *clone) buildsScanner() {
 	env := scannerDatabases["grype"](t, filepath.Join(root, "database"))
 	c.run(`cp "$1" "$2/grype"; cp -L --parents /lib*/ld-linux* "$2" # conda-forge's build needs the loader.
 chmod -R a+rwX "$2"; tar -C "$2" -c . | docker import - local-grype
-SCANNER_IMAGE=local-grype docker compose --profile scanner build scanner`, program(t, "grype"), root)
+# This image replaces both official ones, because the classic builder also pulls unused stages.
+for name in $(awk '/^FROM .* AS (grype|trivy)$/ {print $2}' Dockerfile); do docker tag local-grype "$name"; done
+docker compose --profile scanner build scanner`, program(t, "grype"), root)
 
 	p := serve(t, "--data", t.TempDir())
 	p.api(t).Push("app", registrytest.ImageFor(runtime.GOARCH, registrytest.Layer(npmLayer(t, "lodash", "4.17.4"))), "1")

@@ -20,6 +20,7 @@ jobs:
       packages: write # to publish the image and the chart
       id-token: write # to sign the provenance
       attestations: write
+      artifact-metadata: write # to record where the attested images are stored
     env:
       TAG: ${{ github.ref_name }}
       REPOSITORY: ${{ github.repository }}
@@ -30,7 +31,7 @@ jobs:
         with:
           fetch-depth: 0 # the version comes from the tags
           persist-credentials: false
-      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+      - uses: actions/setup-go@d8cbb8045d7f43706b9177cceb36c1f91a6644d5 # v7.1.0
         with:
           go-version: "1.27"
           check-latest: true
@@ -53,16 +54,17 @@ jobs:
           echo "$PASSWORD" | docker login "$REGISTRY" --username "$USERNAME" --password-stdin
           tools/publish.sh "$TAG" "$REGISTRY/${REPOSITORY,,}" >> "$GITHUB_OUTPUT"
       - name: Build and push the scanners' images
+        id: scanners
         env:
           IMAGE: ${{ steps.push.outputs.image }}
           DIGEST: ${{ steps.push.outputs.digest }}
         run: |
           docker buildx create --use
-          for base in docker.io/anchore/grype:v0.110.0 docker.io/aquasec/trivy:0.70.0; do
-            tool=$(basename "${base%:*}")
+          for tool in grype trivy; do
             # The published image replaces the stage "server", so that both have the same program.
-            docker buildx build --target scanner --build-arg "SCANNER_IMAGE=$base" --build-context "server=docker-image://$IMAGE@$DIGEST" \
-              --platform linux/amd64,linux/arm64 --tag "$IMAGE:${TAG#v}-$tool" --push .
+            docker buildx build --target scanner --build-arg "SCANNER_IMAGE=$tool" --build-context "server=docker-image://$IMAGE@$DIGEST" \
+              --platform linux/amd64,linux/arm64 --tag "$IMAGE:${TAG#v}-$tool" --metadata-file "$RUNNER_TEMP/$tool.json" --push .
+            echo "$tool=$(jq -r '."containerimage.digest"' "$RUNNER_TEMP/$tool.json")" >> "$GITHUB_OUTPUT"
           done
       - name: Attest the provenance of the image
         uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
@@ -75,6 +77,18 @@ jobs:
         with:
           subject-name: ${{ steps.push.outputs.image }}
           subject-digest: ${{ steps.push.outputs.compat }}
+          push-to-registry: true
+      - name: Attest the provenance of the image with Grype
+        uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+        with:
+          subject-name: ${{ steps.push.outputs.image }}
+          subject-digest: ${{ steps.scanners.outputs.grype }}
+          push-to-registry: true
+      - name: Attest the provenance of the image with Trivy
+        uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+        with:
+          subject-name: ${{ steps.push.outputs.image }}
+          subject-digest: ${{ steps.scanners.outputs.trivy }}
           push-to-registry: true
       - name: Publish the release
         run: |

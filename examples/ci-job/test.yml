@@ -11,7 +11,7 @@ jobs:
   image:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Start a registry
         run: |
           docker run -d --name registry --network host -e REGISTRY_HTTP_ADDR=127.0.0.1:5000 "$REGISTRY_IMAGE"

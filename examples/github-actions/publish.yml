@@ -12,7 +12,7 @@ jobs:
   publish:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       # GitHub's token lasts five minutes; the registry exchanges it for one that lasts an hour.
       - name: Log in
         shell: bash
