@@ -266,6 +266,7 @@ func (h *randomHistory) step(repository string, scanning bool) {
 	default:
 		finding := scan.Finding{ID: fmt.Sprint("CVE-2026-", 1000+h.serial/30), Severity: scan.Critical, Package: "lodash", Version: "1", Fix: "2"}
 		report := &scan.Report{Scanner: "test 1", Packages: []scan.Package{{Name: "lodash", Version: "1"}}, Findings: []scan.Finding{finding}[:h.rand.IntN(2)]}
+		report.System = scan.System{Name: "debian 9", Support: scan.Ended}
 		if len(report.Findings) == 0 {
 			report.VEX = "f00d"
 			report.Suppressed = 1

@@ -275,6 +275,24 @@ func TestUnscannedImageIsAProblem(t *testing.T) {
 	}
 }
 
+func TestToleratedSystemIsAProblem(t *testing.T) {
+	t.Parallel()
+	rules := strings.NewReplacer("signers: [release]", "severity: high, grace: 0d", "  pull:\n", "    - {name: operators, admin: [eve]}\n  pull:\n").
+		Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"))
+	r := configFile{more: rules}.start(t)
+	image := "shop/app@" + string(putScannable(t, r.url).Digest)
+	report := func(status int, support string) {
+		body := `{"report": {"scanner": "test", "system": {"name": "fedora 43", "support": "` + support + `"}, "packages": [], "findings": []}}`
+		as(t, "scanner").PostJSON(status, r.url+"/ui/scans/"+image, body)
+	}
+	report(http.StatusBadRequest, "unsuported")
+	report(http.StatusOK, "unsupported")
+	r.statusFor("eve").Rehearse(t, "pull-rule-unsupported-system", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "1, such as "+image)
+		report(http.StatusOK, "no_warning") // Another scanner supports the system.
+	})
+}
+
 // "oras copy" reads each manifest back before it copies the signature.
 func TestPusherReadsBackItsOwnManifest(t *testing.T) {
 	t.Parallel()

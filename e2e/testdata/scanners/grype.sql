@@ -12,3 +12,6 @@ insert into blobs values(2, '{"cves":["CVE-2019-10744"],"ranges":[{"version":{"t
 insert into vulnerability_handles values(1, 'GHSA-jf85-cpcp-j695', 'active', '2019-07-10 00:00:00', null, null, 'github', 1);
 insert into packages values(1, 'npm', 'lodash');
 insert into affected_package_handles values(1, 1, null, 1, 2);
+-- Debian 9 has reached its end of life.
+create table operating_systems(id integer primary key, name, release_id, major_version, minor_version, label_version, codename, channel, eol_date datetime, eoas_date datetime);
+insert into operating_systems values(1, 'debian', 'debian', '9', '', '', 'stretch', '', '2022-07-01 00:00:00', null);

@@ -145,7 +145,14 @@ func (c *Client) StoreScan(ctx context.Context, repository string, d digest.Dige
 	if len(body) > scan.MaxBytes {
 		return fmt.Errorf("%w: it is larger than %d MiB", scan.ErrInvalid, scan.MaxBytes>>20)
 	}
-	return c.call(ctx, "scans/"+repository+"@"+string(d), nil, body, new(struct{}))
+	err = c.call(ctx, "scans/"+repository+"@"+string(d), nil, body, new(struct{}))
+	hasSystem := upload.Report != nil && upload.Report.System != scan.System{}
+	if hasSystem && Code(err) == apicode.UnknownParameter { // The registry is not upgraded yet.
+		report := *upload.Report
+		report.System = scan.System{}
+		return c.StoreScan(ctx, repository, d, scan.Upload{Report: &report})
+	}
+	return err
 }
 
 // call sends a GET request, or a POST request if there is a body, and decodes the response into

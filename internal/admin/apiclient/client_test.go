@@ -3,8 +3,10 @@ package apiclient
 import (
 	"context"
 	"encoding/json"
+	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
@@ -13,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 )
 
 func TestUnavailableRegistryGivesItsReason(t *testing.T) {
@@ -51,4 +54,27 @@ func TestNullIsNoResult(t *testing.T) {
 	require.Error(t, decodeResult(json.NewDecoder(strings.NewReader(" null\n")), &list))
 	require.NoError(t, decodeResult(json.NewDecoder(strings.NewReader("{}")), &list))
 	require.NotNil(t, list)
+}
+
+func TestEarlierRegistryGetsTheReportWithoutItsSystem(t *testing.T) {
+	var stored []byte
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		w.Header().Set("Content-Type", "application/json")
+		if strings.Contains(string(body), `"system"`) {
+			w.WriteHeader(http.StatusBadRequest)
+			_, _ = io.WriteString(w, `{"code": "unknown_parameter", "error": "unknown field"}`)
+			return
+		}
+		stored = body
+		_, _ = io.WriteString(w, "{}")
+	}))
+	defer server.Close()
+	base, err := url.Parse(server.URL)
+	require.NoError(t, err)
+	anonymous := func(context.Context, bool) (string, string, error) { return "", "", nil }
+	report := &scan.Report{Scanner: "trivy", System: scan.System{Support: scan.Unsupported}}
+	require.NoError(t, New(base, anonymous, &http.Transport{}).StoreScan(t.Context(), "app", "sha256:0", scan.Upload{Report: report}))
+	require.Contains(t, string(stored), "trivy")
+	require.Equal(t, scan.Unsupported, report.System.Support, "the report is reused for other repositories")
 }

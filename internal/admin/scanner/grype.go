@@ -17,6 +17,8 @@ import (
 // grypeOutput is the part of Grype's JSON format that a report needs.
 type grypeOutput struct {
 	Matches, IgnoredMatches []grypeMatch
+	Distro                  struct{ Name string }
+	AlertsByPackage         []struct{ Alerts []grypeAlert }
 	Descriptor              struct {
 		Name, Version string
 		DB            struct {
@@ -24,6 +26,22 @@ type grypeOutput struct {
 			Built  time.Time // the build date of a database with a schema version below 6, which lacks Status.Built
 		}
 	}
+}
+
+type grypeAlert struct{ Type string }
+
+// support returns what Grype says about the system. Grype never calls a system unsupported, but it
+// matches Debian and RPM packages only through a distribution that it has recognized.
+func (out *grypeOutput) support(list componentList) scan.Support {
+	for _, p := range out.AlertsByPackage {
+		if slices.Contains(p.Alerts, grypeAlert{"distro-eol"}) {
+			return scan.Ended
+		}
+	}
+	if out.Distro.Name == "" && slices.ContainsFunc(list.Components, component.needsDistribution) {
+		return scan.Unchecked
+	}
+	return scan.NoWarning
 }
 
 type grypeMatch struct {
@@ -92,7 +110,12 @@ func scanWithGrype(ctx context.Context, r *run) (_ *scan.Report, suppressed []sc
 			report.Findings = append(report.Findings, f)
 		}
 	}
-	report.Packages, err = readPackages(r, packagesFile)
+	var list componentList
+	if err := r.decode(packagesFile, &list); err != nil {
+		return nil, nil, err
+	}
+	report.System = scan.System{Name: list.systemName(), Support: out.support(list)}
+	report.Packages, err = list.packages()
 	return report, suppressed, err
 }
 
@@ -123,27 +146,51 @@ func grypeStatements(ctx context.Context, r *run) (statements history, _ error) 
 
 // component is the part of a CycloneDX component that identifies a package.
 type component struct {
-	Type    string `json:"type"`
-	Group   string `json:"group,omitempty"`
-	Name    string `json:"name"`
-	Version string `json:"version"`
-	PURL    string `json:"purl"`
+	Type       string     `json:"type"`
+	Group      string     `json:"group,omitempty"`
+	Name       string     `json:"name"`
+	Version    string     `json:"version"`
+	PURL       string     `json:"purl"`
+	Properties []property `json:"properties,omitempty"`
 }
 
-// readPackages returns the packages in Grype's CycloneDX output. Before it parses the output as an
-// SBOM, it removes the components without a package URL, which describe files and the operating
-// system. The SBOM parser could fail on these components, because the list of files can exceed its
-// size limit, and because the component for the operating system can lack a name.
-func readPackages(r *run, name string) ([]scan.Package, error) {
-	var list struct {
-		Format      string      `json:"bomFormat,omitempty"`
-		SpecVersion string      `json:"specVersion,omitempty"`
-		Components  []component `json:"components,omitempty"`
+type property struct{ Name, Value string }
+
+// needsDistribution ignores the package URL, which a package of an unknown distribution lacks.
+func (c component) needsDistribution() bool {
+	const key = "syft:package:type"
+	return slices.Contains(c.Properties, property{key, "deb"}) || slices.Contains(c.Properties, property{key, "rpm"})
+}
+
+// componentList is the part of Grype's CycloneDX output that a report needs.
+type componentList struct {
+	Format      string      `json:"bomFormat,omitempty"`
+	SpecVersion string      `json:"specVersion,omitempty"`
+	Components  []component `json:"components,omitempty"`
+}
+
+// systemName returns the name in the image's os-release. Grype's JSON output calls Kali "debian".
+func (list componentList) systemName() string {
+	for _, c := range list.Components {
+		if c.Type == "operating-system" {
+			return systemName(c.Name, c.Version)
+		}
 	}
-	if err := r.decode(name, &list); err != nil {
-		return nil, err
+	return ""
+}
+
+// packages parses the list as an SBOM, without the components that lack a package URL. Most of them
+// describe files and the operating system. The SBOM parser could fail on these, because the list of
+// files can exceed its size limit, and because the system's component can lack a name.
+func (list componentList) packages() ([]scan.Package, error) {
+	all := list.Components
+	list.Components = nil
+	for _, c := range all {
+		if c.PURL != "" && c.Name != "" {
+			c.Properties = nil
+			list.Components = append(list.Components, c)
+		}
 	}
-	list.Components = slices.DeleteFunc(list.Components, func(c component) bool { return c.PURL == "" || c.Name == "" })
 	content, err := json.Marshal(list)
 	if err != nil {
 		return nil, err

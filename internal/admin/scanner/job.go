@@ -176,6 +176,7 @@ func (r *runner) store(ctx context.Context, result *jobResult, image search.DueI
 	if report := upload.Report; report != nil {
 		outcome.Packages = len(report.Packages)
 		outcome.Findings, _ = scan.Count(report.Findings)
+		outcome.System = report.System
 		outcome.Suppressed = report.Suppressed
 	}
 	result.outcomes = append(result.outcomes, outcome)

@@ -51,6 +51,7 @@ type Outcome struct {
 	Digest     digest.Digest `json:"digest"`
 	Packages   int           `json:"packages"`
 	Findings   scan.Counts   `json:"findings"`
+	System     scan.System   `json:"system,omitzero"`
 	Suppressed int           `json:"suppressed,omitempty"` // the findings that VEX statements have removed
 	Failure    string        `json:"failure,omitempty"`    // why the scan failed; "" if it succeeded
 }

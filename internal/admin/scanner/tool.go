@@ -2,7 +2,6 @@ package scanner
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -106,6 +105,8 @@ type run struct {
 	// maxOutput is the maximum total size, in bytes, of the files in the output directory and the
 	// tool's standard error.
 	maxOutput int64
+	// log holds the beginning of the standard error of the last call of exec.
+	log []byte
 }
 
 func (r *run) file(name string) string { return filepath.Join(r.output, name) }
@@ -125,7 +126,7 @@ func (r *run) exec(ctx context.Context, args ...string) error {
 		return err
 	}
 	defer stdout.Close()
-	stderr := new(tailWriter)
+	stderr := new(logWriter)
 	cmd := exec.CommandContext(ctx, r.tool.path, args...)
 	cmd.Stdout = stdout
 	cmd.Stderr = stderr
@@ -153,6 +154,7 @@ func (r *run) exec(ctx context.Context, args ...string) error {
 			cancel(fmt.Errorf("the scanner's output exceeded %d MiB", r.maxOutput>>20))
 		}
 	}
+	r.log = stderr.head
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
@@ -194,11 +196,7 @@ func (r *run) outputSize() (bytes int64) {
 
 // decode reads a JSON file that the tool has written.
 func (r *run) decode(name string, v any) error {
-	content, err := os.ReadFile(r.file(name))
-	if err == nil {
-		err = json.Unmarshal(content, v)
-	}
-	if err != nil {
+	if err := readJSON(r.file(name), v); err != nil {
 		return fmt.Errorf("%w: %w", errOutput, err)
 	}
 	return nil
@@ -206,15 +204,16 @@ func (r *run) decode(name string, v any) error {
 
 var errOutput = errors.New("the scanner's output cannot be read")
 
-// tailWriter keeps the end of a tool's log.
-type tailWriter struct {
-	tail    []byte
-	written atomic.Int64
+// logWriter keeps the beginning and the end of a tool's log.
+type logWriter struct {
+	head, tail []byte
+	written    atomic.Int64
 }
 
-func (w *tailWriter) Write(p []byte) (int, error) {
-	const size = 4096
+func (w *logWriter) Write(p []byte) (int, error) {
+	const headSize, size = 1 << 20, 4096
 	w.written.Add(int64(len(p)))
+	w.head = append(w.head, p[:min(len(p), headSize-len(w.head))]...)
 	w.tail = append(w.tail, p[max(len(p)-size, 0):]...)
 	w.tail = w.tail[max(len(w.tail)-size, 0):]
 	return len(p), nil
@@ -227,7 +226,7 @@ var (
 
 // summary returns the part of the tool's log that follows the last FATAL or ERROR marker. If there
 // is no such marker, it returns the last line of the log.
-func (w *tailWriter) summary() string {
+func (w *logWriter) summary() string {
 	log := strings.TrimSpace(colors.ReplaceAllString(string(w.tail), ""))
 	start := strings.LastIndexByte(log, '\n') + 1
 	if all := errorLevel.FindAllStringIndex(log, -1); len(all) > 0 {

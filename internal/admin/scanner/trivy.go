@@ -1,6 +1,7 @@
 package scanner
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +18,14 @@ import (
 // trivyOutput is the part of Trivy's JSON format that a report needs.
 type trivyOutput struct {
 	SchemaVersion int
-	Results       []struct {
+	Metadata      struct {
+		OS struct {
+			Family, Name string
+			EOSL         bool // the system is past its end of service life
+		}
+	}
+	Results []struct {
+		Class           string
 		Packages        []trivyPackage
 		Vulnerabilities []trivyVulnerability
 		// ExperimentalModifiedFindings lists what VEX statements and ignore rules have suppressed.
@@ -26,6 +34,31 @@ type trivyOutput struct {
 			Finding trivyVulnerability
 		}
 	}
+}
+
+// system describes the image's system. Trivy's output shows only that it has not checked the
+// system's packages, which the operator's settings can cause too, so the reason comes from its log.
+func (out *trivyOutput) system(ctx context.Context, r *run) scan.System {
+	detected := out.Metadata.OS
+	system := scan.System{Name: systemName(detected.Family, detected.Name), Support: scan.NoWarning}
+	// The family "none" stands for system packages without a system that Trivy knows.
+	if detected.Family == "" || detected.Family == "none" {
+		system.Name = readSystemName(ctx, r.image)
+	}
+	isChecked := false
+	for _, result := range out.Results {
+		isChecked = isChecked || result.Class == "os-pkgs"
+	}
+	switch {
+	case detected.EOSL:
+		system.Support = scan.Ended
+	case isChecked, detected.Family == "":
+	case bytes.Contains(r.log, []byte("Unsupported os")):
+		system.Support = scan.Unsupported
+	default:
+		system.Support = scan.Unchecked
+	}
+	return system
 }
 
 type trivyVulnerability struct {
@@ -108,7 +141,7 @@ func runTrivy(ctx context.Context, r *run, statements []byte) (_ *scan.Report, s
 	// The long --timeout disables Trivy's default limit of five minutes, because the deadline of
 	// ctx limits the scan instead.
 	args := []string{"image", "--input", r.image, "--scanners", "vuln", "--list-all-pkgs", "--cache-backend", "memory", "--timeout", "24h",
-		"--exit-code", "0", "--format", "json", "--output", r.file(resultFile)}
+		"--exit-code", "0", "--quiet=false", "--format", "json", "--output", r.file(resultFile)}
 	vex, err := trivyVEXArguments(r, statements)
 	if err != nil {
 		return nil, nil, err
@@ -129,6 +162,7 @@ func runTrivy(ctx context.Context, r *run, statements []byte) (_ *scan.Report, s
 	if out.SchemaVersion != 2 {
 		return nil, nil, fmt.Errorf("%w: it is not in version 2 of Trivy's JSON format", errOutput)
 	}
+	system := out.system(ctx, r)
 	// Run "trivy version" to get the date of the vulnerability database, which the scan result
 	// lacks.
 	var version struct {
@@ -142,6 +176,7 @@ func runTrivy(ctx context.Context, r *run, statements []byte) (_ *scan.Report, s
 		return nil, nil, err
 	}
 	report := &scan.Report{Scanner: "trivy " + version.Version, Database: version.VulnerabilityDB.UpdatedAt, Packages: []scan.Package{}, Findings: []scan.Finding{}}
+	report.System = system
 	for _, result := range out.Results {
 		for _, p := range result.Packages {
 			if p.Name != "" { // Trivy lists the main module of some Go programs without a name.

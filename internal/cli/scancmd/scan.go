@@ -1,6 +1,7 @@
 package scancmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -155,11 +156,14 @@ func (f *scanFlags) print(out io.Writer, o scanner.Outcome) {
 	switch {
 	case o.Failure != "":
 		parts = []string{"failed: " + o.Failure}
-	case o.Findings.Total() > 0:
+	case o.Findings.Total() > 0, o.System.IsUnchecked():
 	case o.Packages == 0:
 		parts = []string{"no packages recognized"}
 	default:
 		parts = append(parts, "no findings")
+	}
+	if system := cmp.Or(o.System.Warning(), o.System.Name); system != "" {
+		parts[len(parts)-1] += " (" + system + ")"
 	}
 	if o.Suppressed > 0 {
 		parts = append(parts, fmt.Sprintf("%d suppressed by VEX", o.Suppressed))

@@ -19,6 +19,8 @@ type Report struct {
 	Database time.Time `json:"database,omitzero"`                    // when the scanner's database was built
 	Packages []Package `json:"packages" jsonschema:"maxItems=50000"` // all packages, including those without findings
 	Findings []Finding `json:"findings" jsonschema:"maxItems=50000"`
+	// Absent if the scanner does not tell.
+	System System `json:"system,omitzero"`
 	// A fingerprint of the VEX documents that the scanner has applied.
 	VEX        string `json:"vex,omitempty" jsonschema:"maxLength=100"`
 	Suppressed int    `json:"suppressed,omitempty" jsonschema:"minimum=0,maximum=50000"` // the number of findings that those documents have removed
@@ -96,6 +98,9 @@ func (r *Report) Normalize() error {
 	}
 	if r.Suppressed < 0 || r.Suppressed > MaxFindings {
 		return fmt.Errorf("%w: the number of suppressed findings is not between 0 and %d", ErrInvalid, MaxFindings)
+	}
+	if err := r.System.normalize(); err != nil {
+		return err
 	}
 	for i := range r.Packages {
 		p := &r.Packages[i]

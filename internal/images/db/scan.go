@@ -26,6 +26,10 @@ const FixesList = "fixes:"
 // scanning began.
 const ScanningKey = "scanning:"
 
+// CoverageKey is like ScanningKey, for the first report that describes an image's system. It shares
+// the prefix, so that earlier versions restore it from a backup.
+const CoverageKey = "scanning:coverage"
+
 // RemoveScan removes the vulnerability scan result of a manifest, if there is one. The result's
 // chunks go to the trash, unless destroy is true, in which case they are removed immediately.
 //

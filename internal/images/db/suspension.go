@@ -10,10 +10,10 @@ import (
 // During a suspension (store.Records.Suspension), a record may have lost its last change without
 // any sign. These functions read the records in which such a change would have forbidden something.
 
-// FirstScan returns the time of the first scan in this registry, or zero if there has been none. If
-// that time may be lost, it returns the start of 1970, so that no image is exempt as older.
-func FirstScan(ctx context.Context, records *store.Records) (time.Time, error) {
-	rec, err := records.Read(ctx, ScanningKey)
+// FirstScan returns the time in ScanningKey or CoverageKey, or zero if there has been no such scan.
+// If that time may be lost, it returns the start of 1970, so that no image is exempt as older.
+func FirstScan(ctx context.Context, records *store.Records, key string) (time.Time, error) {
+	rec, err := records.Read(ctx, key)
 	if err != nil {
 		return time.Time{}, err
 	}

@@ -1,7 +1,9 @@
 package integrity_test
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -95,11 +97,14 @@ func TestUndeleteWorksWhileTheBlocksAreDamaged(t *testing.T) {
 // Pull rules accept the unscanned images that were pushed before the first scan.
 func TestNoImagePredatesADamagedFirstScan(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
-	require.NoError(t, a.DB().Records().Save(t.Context(), db.ScanningKey, nil))
-	a.Groups.FlipLastBit(format.RecordKey(db.ScanningKey))
-	began, err := scans.New(a.Store).Began(t.Context())
-	require.NoError(t, err)
-	require.Zero(t, began.Unix())
+	results := scans.New(a.Store)
+	for key, read := range map[string]func(context.Context) (time.Time, error){db.ScanningKey: results.Began, db.CoverageKey: results.CoverageBegan} {
+		require.NoError(t, a.DB().Records().Save(t.Context(), key, nil))
+		a.Groups.FlipLastBit(format.RecordKey(key))
+		began, err := read(t.Context())
+		require.NoError(t, err)
+		require.Zero(t, began.Unix(), key)
+	}
 }
 
 func TestQuotaCountsATagWhoseTombstoneIsLost(t *testing.T) {

@@ -49,11 +49,8 @@ func (a *analysis) endSuspension(ctx context.Context) error {
 	if a.backupErr != nil {
 		return a.backupErr
 	}
-	firstScan, err := a.records.Read(ctx, db.ScanningKey)
-	if err == nil && firstScan == nil && a.sawScan.Load() {
-		err = a.backdateFirstScan(ctx)
-	}
-	if err != nil {
+	isLost := func(rec *format.Record) bool { return rec == nil && a.sawScan.Load() }
+	if err := a.backdateFirstScans(ctx, isLost); err != nil {
 		return err
 	}
 	if err := a.KeepRestrictions(ctx); err != nil {

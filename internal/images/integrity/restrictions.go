@@ -14,15 +14,12 @@ import (
 // may hold the sign-outs of any user.
 func (checker *Checker) KeepRestrictions(ctx context.Context) error {
 	ctx = kv.UseReserve(ctx)
-	records, err := checker.records.ReadAll(ctx, db.ScanningKey, db.RetentionPauseKey)
-	if err != nil {
+	if err := checker.backdateFirstScans(ctx, (*format.Record).Unknown); err != nil {
 		return err
 	}
-	firstScan, pause := records[0], records[1]
-	if firstScan.Unknown() {
-		if err := checker.backdateFirstScan(ctx); err != nil {
-			return err
-		}
+	pause, err := checker.records.Read(ctx, db.RetentionPauseKey)
+	if err != nil {
+		return err
 	}
 	if pause.Unknown() {
 		if _, err := gc.PauseRetention(ctx, checker.images); err != nil {
@@ -32,7 +29,17 @@ func (checker *Checker) KeepRestrictions(ctx context.Context) error {
 	return checker.records.Save(ctx, db.SignOutAllKey, nil)
 }
 
-// backdateFirstScan dates the first scan to 1970, so that no unscanned image is exempt as older.
-func (checker *Checker) backdateFirstScan(ctx context.Context) error {
-	return checker.records.Write(ctx, &format.Record{State: format.StateLive, Timestamp: checker.records.Now(), Mtime: 1, Name: db.ScanningKey})
+// backdateFirstScans dates the lost times of the first scans to 1970, so that no image is exempt
+// from a pull rule as older.
+func (checker *Checker) backdateFirstScans(ctx context.Context, isLost func(*format.Record) bool) error {
+	for _, key := range []string{db.ScanningKey, db.CoverageKey} {
+		rec, err := checker.records.Read(ctx, key)
+		if err == nil && isLost(rec) {
+			err = checker.records.Write(ctx, &format.Record{State: format.StateLive, Timestamp: checker.records.Now(), Mtime: 1, Name: key})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -56,8 +56,9 @@ var table = slices.Concat([]*Kind{
 	{Keys: []string{"untagged:"}, Treatment: AsFacts, Name: "untagged-times", Codec: copyRepositoryLists(db.UntaggedList), Hourly: true},
 	// The date of the first vulnerability scan must be restored. A pull rule that limits the
 	// severity of vulnerabilities accepts an unscanned image only if the image predates the first
-	// scan. Without the date, the rule would accept every unscanned image.
-	{Keys: []string{db.ScanningKey}, Treatment: AsFacts, Name: "first-scan", Codec: copyRecords(once), FromNewest: true},
+	// scan. Without the date, the rule would accept every unscanned image. The same holds for
+	// images with an unsupported system, and the first report with a system.
+	{Keys: []string{db.ScanningKey, db.CoverageKey}, Treatment: AsFacts, Name: "first-scan", Codec: copyRecords(once), FromNewest: true},
 	{Keys: []string{db.FixesList}, Treatment: AsFacts, Name: "fix-dates", Codec: copyLists(once), Hourly: true, OfScans: true, FromNewest: true},
 	Findings,
 	// The withdrawals are saved second. A snapshot that is taken during a withdrawal then cannot

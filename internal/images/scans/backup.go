@@ -66,7 +66,10 @@ func Load(ctx context.Context, l *images.Loader, saved *Saved) error {
 	}
 	if summary := saved.Summary; summary != nil {
 		report := &Report{
-			Report:  scan.Report{Scanner: summary.Scanner, Database: summary.Database, Findings: saved.Findings, VEX: summary.VEX, Suppressed: summary.Suppressed},
+			Report: scan.Report{
+				Scanner: summary.Scanner, Database: summary.Database, Findings: saved.Findings,
+				System: summary.System, VEX: summary.VEX, Suppressed: summary.Suppressed,
+			},
 			FixSeen: saved.FixSeen,
 		}
 		ts := l.Timestamp(format.Timestamp(summary.Scanned.UnixNano()))

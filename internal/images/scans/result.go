@@ -37,9 +37,10 @@ type Summary struct {
 	Packages int         `json:"packages"`
 	Findings scan.Counts `json:"findings"`
 	Fixable  scan.Counts `json:"fixable"` // the findings that have a fix
-	// VEX and Suppressed are the fields of the same names in scan.Report.
-	VEX        string `json:"vex,omitempty"`
-	Suppressed int    `json:"suppressed,omitempty"`
+	// The remaining fields are those of the same names in scan.Report.
+	System     scan.System `json:"system,omitzero"`
+	VEX        string      `json:"vex,omitempty"`
+	Suppressed int         `json:"suppressed,omitempty"`
 }
 
 // Failure is a failed scan.
@@ -155,7 +156,10 @@ func (s *Store) LastReport(ctx context.Context, repository string, d digest.Dige
 
 // summarize returns the summary of a report that was stored at the given time.
 func (r *Report) summarize(scanned time.Time) Summary {
-	summary := Summary{Scanned: scanned.UTC(), Scanner: r.Scanner, Database: r.Database, Packages: len(r.Packages), VEX: r.VEX, Suppressed: r.Suppressed}
+	summary := Summary{
+		Scanned: scanned.UTC(), Scanner: r.Scanner, Database: r.Database,
+		Packages: len(r.Packages), System: r.System, VEX: r.VEX, Suppressed: r.Suppressed,
+	}
 	summary.Findings, summary.Fixable = scan.Count(r.Findings)
 	return summary
 }

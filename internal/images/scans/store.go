@@ -40,7 +40,12 @@ func New(s *images.Store) *Store { return &Store{images: s, db: s.DB(), records:
 // Began returns the time of the first scan in this registry, or zero if there has been none. If
 // that time may be lost, it returns the start of 1970, so that no image is exempt as older.
 func (s *Store) Began(ctx context.Context) (time.Time, error) {
-	return db.FirstScan(ctx, s.records)
+	return db.FirstScan(ctx, s.records, db.ScanningKey)
+}
+
+// CoverageBegan is like Began, for the first report that describes an image's system.
+func (s *Store) CoverageBegan(ctx context.Context) (time.Time, error) {
+	return db.FirstScan(ctx, s.records, db.CoverageKey)
 }
 
 // Put normalizes a report and stores it as the scan result of a manifest. It returns the findings
@@ -53,6 +58,11 @@ func (s *Store) Put(ctx context.Context, repository string, d digest.Digest, rep
 	}
 	differs := false
 	err = s.attempt(ctx, repository, d, "", func(ctx context.Context) error {
+		if report.System.Support != "" {
+			if err := s.begin(ctx, db.CoverageKey); err != nil {
+				return err
+			}
+		}
 		old, err := s.records.Read(ctx, db.ScanKey(repository, d))
 		if err != nil {
 			return err
@@ -104,7 +114,7 @@ func (s *Store) attempt(ctx context.Context, repository string, d digest.Digest,
 	if !Scannable(m.Document()) {
 		return fmt.Errorf("%s@%s: %w", repository, d, ErrNotScannable)
 	}
-	if err := s.begin(ctx); err != nil {
+	if err := s.begin(ctx, db.ScanningKey); err != nil {
 		return err
 	}
 	if err := writeResult(ctx); err != nil {
@@ -131,16 +141,16 @@ func (s *Store) attempt(ctx context.Context, repository string, d digest.Digest,
 	return cmp.Or(s.db.RemoveScan(ctx, repository, d, false), fmt.Errorf("%s: %w in %s", d, images.ErrManifestUnknown, repository))
 }
 
-// begin records that scanning has begun, unless that is already recorded.
-func (s *Store) begin(ctx context.Context) error {
-	began, err := s.Began(ctx)
+// begin records the current time in db.ScanningKey or db.CoverageKey, unless that key has a time.
+func (s *Store) begin(ctx context.Context, key string) error {
+	began, err := db.FirstScan(ctx, s.records, key)
 	if err != nil {
 		return err
 	}
 	if !began.IsZero() {
 		return nil
 	}
-	return s.records.Save(ctx, db.ScanningKey, nil)
+	return s.records.Save(ctx, key, nil)
 }
 
 func critical(findings []scan.Finding) []scan.Finding {

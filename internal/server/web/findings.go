@@ -184,6 +184,9 @@ func (h *Handler) compareFindings(r *route.Request, v *Comparison, from, to *ins
 		changes.Added = display.FirstRows(changes.Added, maxRows, "added findings", &v.Notices)
 		changes.Fixed = display.FirstRows(changes.Fixed, maxRows, "fixed findings", &v.Notices)
 	}
+	if before.System.IsUnchecked() || after.System.IsUnchecked() {
+		v.Notices.Add("The system packages of at least one image were not checked, so findings in them may only seem to be added or fixed.")
+	}
 	if before.Scanner != after.Scanner || before.Database.Sub(after.Database).Abs() > 48*time.Hour {
 		v.Notices.Add("The images were scanned with different scanners or databases, which can also cause differences in the findings.")
 	}

@@ -54,11 +54,18 @@ func TestPagesDistinguishTheStatesOfScans(t *testing.T) {
 	vulnerable, clean := s.scanned("vulnerable", amd64, vulnerableReport), s.scanned("clean", arm64, cleanReport)
 	s.scanned("empty", amd64, emptyReport)
 	s.scanned("failed", amd64, vulnerableReport, `{"failure": "<script>out of memory"}`)
+	withSystem := func(tag, support string) v1.Descriptor {
+		return s.scanned(tag, amd64, strings.Replace(cleanReport, `"packages"`, `"system": {"name": "<i>`+tag+`", "support": "`+support+`"}, "packages"`, 1))
+	}
+	withSystem("kali", "no_warning")
+	withSystem("stretch", "ended")
+	fedora := withSystem("fedora", "unsupported")
 	index := func(tag string, children ...v1.Descriptor) v1.Descriptor {
 		return s.put("app", registrytest.IndexOf(children...), "ci", tag)
 	}
 	index("nested", clean, index("both", vulnerable, clean, s.attest("app", clean, nil)))
 	index("half", vulnerable, unscanned)
+	index("mixed", clean, fedora)
 
 	var list RepositoryPage
 	s.view("/ui/repository/app", &list)
@@ -69,22 +76,27 @@ func TestPagesDistinguishTheStatesOfScans(t *testing.T) {
 	require.Equal(t, map[string]string{
 		"unscanned": "not_scanned 0", "vulnerable": "findings 1", "clean": "no_findings 0", "empty": "no_packages 0", "failed": "failed 1",
 		"both": "findings 1", "half": "not_scanned 1", "nested": "not_scanned 0",
+		"kali": "no_findings 0", "stretch": "no_findings 0", "fedora": "system_not_checked 0", "mixed": "system_not_checked 0",
 	}, states)
 
 	for path, want := range map[string]string{
-		"repository/app":                           "partly scanned",
-		"image/app:unscanned":                      "not scanned",
-		"image/app:clean":                          "no findings",
-		"image/app:empty":                          "no packages recognized",
-		"image/app:failed":                         "&lt;script&gt;out of memory",
-		"image/app:both":                           "CVE-2021-44228",
-		"findings/app:both?platform=linux/arm64":   "no findings",
-		"findings/app:failed?q=ghsa-jfh8":          "1 finding with",
-		"search?q=bold":                            "&lt;b&gt;bold",
-		"search":                                   "under any of its names",
-		"compare?from=app:vulnerable&to=app:clean": "<h3>Fixed</h3>",
-		"compare?from=app:clean&to=app:vulnerable": "<h3>Added</h3>",
-		"compare?from=app:vulnerable&to=app:empty": "Not compared: both images need a scan",
+		"repository/app":                            "partly scanned",
+		"image/app:unscanned":                       "not scanned",
+		"image/app:clean":                           "no findings",
+		"image/app:kali":                            "no findings (&lt;i&gt;kali)",
+		"image/app:stretch":                         "stretch gets no more fixes",
+		"image/app:fedora":                          "fedora unsupported, not checked",
+		"compare?from=app:vulnerable&to=app:fedora": "may only seem to be added or fixed",
+		"image/app:empty":                           "no packages recognized",
+		"image/app:failed":                          "&lt;script&gt;out of memory",
+		"image/app:both":                            "CVE-2021-44228",
+		"findings/app:both?platform=linux/arm64":    "no findings",
+		"findings/app:failed?q=ghsa-jfh8":           "1 finding with",
+		"search?q=bold":                             "&lt;b&gt;bold",
+		"search":                                    "under any of its names",
+		"compare?from=app:vulnerable&to=app:clean":  "<h3>Fixed</h3>",
+		"compare?from=app:clean&to=app:vulnerable":  "<h3>Added</h3>",
+		"compare?from=app:vulnerable&to=app:empty":  "Not compared: both images need a scan",
 	} {
 		html := s.expect(http.StatusOK, "/ui/"+path)
 		require.Contains(t, html, want, path)

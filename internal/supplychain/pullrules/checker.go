@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
@@ -65,8 +66,11 @@ type Checker struct {
 	disguises memo.Cache[digest.Digest, disguise]
 	// scanned holds the repositories without unscanned images. It maps each name to the
 	// repository's fingerprint when it was examined.
-	scanned  memo.Cache[string, string]
-	decoding ctxlock.Mutex // held while a scan report is decoded
+	scanned memo.Cache[string, string]
+	// tolerated holds the results of toleratedIn, by repository.
+	tolerated   memo.Cache[string, toleratedImages]
+	scanChanges *images.Fingerprinter
+	decoding    ctxlock.Mutex // held while a scan report is decoded
 }
 
 type manifestKey struct {
@@ -107,6 +111,8 @@ func New(store *images.Store, opt Options) *Checker {
 	c.fixable.Capacity = 200_000
 	c.disguises.Capacity = 30_000
 	c.scanned.Capacity = 200_000
+	c.tolerated.Capacity = 200_000
+	c.scanChanges = store.NewFingerprinter(db.ScansList)
 	c.Configure(&policy.Rules{}, nil)
 	return c
 }

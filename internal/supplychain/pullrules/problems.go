@@ -19,11 +19,12 @@ import (
 )
 
 var (
-	willRefuse      = problem.Define("pull-rule-will-refuse", problem.Warning)
-	servesUnscanned = problem.Define("pull-rule-unscanned", problem.Warning)
-	needsScans      = problem.Define("pull-rule-needs-scan", problem.Warning)
-	pullsStuck      = problem.Define("pull-rule-blocking", problem.Warning)
-	runningRefused  = problem.Define("running-image-refused", problem.Warning)
+	willRefuse        = problem.Define("pull-rule-will-refuse", problem.Warning)
+	servesUnscanned   = problem.Define("pull-rule-unscanned", problem.Warning)
+	servesUnsupported = problem.Define("pull-rule-unsupported-system", problem.Warning)
+	needsScans        = problem.Define("pull-rule-needs-scan", problem.Warning)
+	pullsStuck        = problem.Define("pull-rule-blocking", problem.Warning)
+	runningRefused    = problem.Define("running-image-refused", problem.Warning)
 )
 
 // findReason is the first step of a remedy. Without --config, check-access knows no rules.
@@ -42,7 +43,8 @@ func (f Forecast) Problems() (list []problem.Problem) {
 }
 
 // UnscannedProblems reports the images that an enforced rule refuses or accepts only because they
-// have no scan result. See NeedScan for grace.
+// have no scan result, or accepts although the scanner does not support their system. See NeedScan
+// for grace.
 func (c *Checker) UnscannedProblems(ctx context.Context, grace time.Duration) (list []problem.Problem, _ error) {
 	refused, err := c.NeedScan(ctx, grace)
 	if err != nil {
@@ -52,7 +54,11 @@ func (c *Checker) UnscannedProblems(ctx context.Context, grace time.Duration) (l
 	if err != nil {
 		return nil, err
 	}
-	add := func(kind problem.Kind, verb string, names []string) {
+	unsupported, err := c.Unsupported(ctx)
+	if err != nil {
+		return nil, err
+	}
+	add := func(kind problem.Kind, names []string, decision, remedy string) {
 		if len(names) == 0 {
 			return
 		}
@@ -60,12 +66,13 @@ func (c *Checker) UnscannedProblems(ctx context.Context, grace time.Duration) (l
 		if len(names) == MaxUnscanned {
 			count += " or more"
 		}
-		list = append(list, kind.New(
-			fmt.Sprintf("images that a severity rule %s only because they have no scan result in this registry: %s, such as %s", verb, count, names[0]),
-			`run "scan" for this registry. If an image cannot be scanned, delete it, or add its digest to the rule's exceptions`))
+		list = append(list, kind.New(fmt.Sprintf("images that a severity rule %s: %s, such as %s", decision, count, names[0]), remedy))
 	}
-	add(needsScans, "refuses", refused)
-	add(servesUnscanned, "accepts", accepted)
+	const runScan = `run "scan" for this registry. If an image cannot be scanned, delete it, or add its digest to the rule's exceptions`
+	add(needsScans, refused, "refuses only because they have no scan result in this registry", runScan)
+	add(servesUnscanned, accepted, "accepts only because they have no scan result in this registry", runScan)
+	add(servesUnsupported, unsupported, "accepts only because of their age, although the scanner does not support their system",
+		"new builds on such a system are refused, so use a supported base or another scanner. Then delete each old image, or add its digest to the rule's exceptions")
 	return list, nil
 }
 

@@ -203,6 +203,9 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 		}
 		return f, true
 	}
+	if f, failed = k.checkSystem(ctx, p, result); failed {
+		return f, true
+	}
 	f, failed = k.checkFindings(ctx, p, result)
 	isOverdue := failed && !f.from.After(k.now)
 	// Fail if the scan result is older than MaxScanAge, unless a vulnerability or an error already

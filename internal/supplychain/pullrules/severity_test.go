@@ -232,3 +232,39 @@ func TestEROFSLayerIsNeverClean(t *testing.T) {
 	require.Empty(t, f.verdict(both))
 	require.Empty(t, f.verdict(image))
 }
+
+func TestUnsupportedSystemIsRefusedUnlessTheImageIsOlder(t *testing.T) {
+	f := newSeverityFixture(t)
+	report := func(m *images.Manifest, support scan.Support) *images.Manifest {
+		_, err := f.scans.Put(t.Context(), repository, m.Digest, &scan.Report{Scanner: "trivy", System: scan.System{Name: "fedora 43", Support: support}})
+		require.NoError(t, err)
+		return m
+	}
+	tolerated := func() []string {
+		names, err := f.Unsupported(t.Context())
+		require.NoError(t, err)
+		return names
+	}
+	f.scanned(f.image()) // A report without a system starts no period.
+	old := f.image()
+	report(f.image(), scan.NoWarning)
+	recent := report(f.image(), scan.Unsupported)
+	require.Empty(t, tolerated())
+
+	const reason = "has the system fedora 43, which the scanner does not support"
+	require.Contains(t, f.verdict(recent), "refused: it "+reason, "although no other report has called a system unsupported")
+	require.Empty(t, f.verdict(report(old, scan.Unsupported)))
+	require.Empty(t, f.verdict(f.index(old)))
+	require.Equal(t, []string{repository + "@" + string(old.Digest)}, tolerated())
+	for _, support := range []scan.Support{scan.NoWarning, scan.Ended, scan.Unchecked} {
+		require.Empty(t, f.verdict(report(f.image(), support)), support)
+	}
+
+	both := f.index(old, recent)
+	require.Contains(t, f.verdict(both), reason)
+	f.rule.Exceptions = []policy.Exception{{ID: string(both.Digest), Until: time.Now().Add(day)}}
+	f.reload()
+	require.Empty(t, f.verdict(both))
+	require.Empty(t, f.verdict(recent))
+	require.Empty(t, tolerated())
+}

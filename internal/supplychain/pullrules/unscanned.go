@@ -96,7 +96,7 @@ func ScanWarnings(ctx context.Context, store *images.Store, repositories []strin
 	}
 	c := New(store, Options{})
 	c.Configure(rules, nil)
-	list, err := c.findUnscanned(ctx, repositories, math.MaxInt, func(i unscannedImage, r *policy.PullRule) bool { return !i.isAcceptedBy(r) })
+	list, err := c.findUnscanned(ctx, c.withSeverity(repositories), math.MaxInt, func(i unscannedImage, r *policy.PullRule) bool { return !i.isAcceptedBy(r) })
 	if err != nil {
 		return []string{fmt.Sprintf("cannot count the images that need a scan: %v", err)}
 	}
@@ -107,14 +107,28 @@ func ScanWarnings(ctx context.Context, store *images.Store, repositories []strin
 }
 
 func (c *Checker) findAllUnscanned(ctx context.Context, selects func(unscannedImage, *policy.PullRule) bool) ([]string, error) {
-	if !slices.ContainsFunc(c.config.Load().rules.Pull, func(r policy.PullRule) bool { return enforcesSeverity(&r) }) {
-		return nil, nil
-	}
-	names, _, err := c.images.Repositories(ctx, "", math.MaxInt)
+	names, err := c.repositoriesWithSeverity(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return c.findUnscanned(ctx, names, MaxUnscanned, selects)
+}
+
+// repositoriesWithSeverity returns the repositories in which a rule enforces a severity.
+func (c *Checker) repositoriesWithSeverity(ctx context.Context) ([]string, error) {
+	if !slices.ContainsFunc(c.config.Load().rules.Pull, func(r policy.PullRule) bool { return enforcesSeverity(&r) }) {
+		return nil, nil
+	}
+	names, _, err := c.images.Repositories(ctx, "", math.MaxInt)
+	return c.withSeverity(names), err
+}
+
+func (c *Checker) withSeverity(repositories []string) []string {
+	return slices.DeleteFunc(slices.Clone(repositories), func(name string) bool { return len(c.severityRules(name)) == 0 })
+}
+
+func (c *Checker) severityRules(repository string) []*policy.PullRule {
+	return slices.DeleteFunc(c.Rules(repository), func(r *policy.PullRule) bool { return !enforcesSeverity(r) })
 }
 
 func enforcesSeverity(r *policy.PullRule) bool { return r.Enforce && r.LimitsSeverity() }
@@ -122,10 +136,6 @@ func enforcesSeverity(r *policy.PullRule) bool { return r.Enforce && r.LimitsSev
 // findUnscanned returns up to limit names of the form REPOSITORY@DIGEST. It calls selects for each
 // unscanned image, and each enforced rule that limits its severity and has no exception for it.
 func (c *Checker) findUnscanned(ctx context.Context, names []string, limit int, selects func(unscannedImage, *policy.PullRule) bool) (list []string, _ error) {
-	rulesOf := func(name string) []*policy.PullRule {
-		return slices.DeleteFunc(c.Rules(name), func(r *policy.PullRule) bool { return !enforcesSeverity(r) })
-	}
-	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return len(rulesOf(name)) == 0 })
 	repositories, err := c.images.Fingerprints(ctx, names)
 	if err != nil {
 		return nil, err
@@ -135,7 +145,7 @@ func (c *Checker) findUnscanned(ctx context.Context, names []string, limit int, 
 		if err != nil {
 			return nil, err
 		}
-		rules := rulesOf(r.Name)
+		rules := c.severityRules(r.Name)
 		for _, i := range unscanned {
 			if slices.ContainsFunc(rules, func(rule *policy.PullRule) bool {
 				return selects(i, rule) && !c.isExcepted(ctx, rule, r.Name, i.digest)

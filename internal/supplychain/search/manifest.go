@@ -231,7 +231,9 @@ func (u *update) readScan(ctx context.Context, repository string, m *manifest, a
 		terms = append(terms, findingTerm(&report.Findings[i]))
 	}
 	list, fits := u.dictionary.encode(terms, m.scan.terms)
-	state.packageList = packageList{terms: list, complete: fits && len(report.Packages) > 0, omitted: !fits}
+	// Trivy lists no packages of a system that it does not support.
+	isComplete := len(report.Packages) > 0 && report.System.Support != scan.Unsupported
+	state.packageList = packageList{terms: list, complete: fits && isComplete, omitted: !fits}
 	state.vex = unique.Make(report.VEX)
 	state.succeeded = format.Timestamp(scanned.UnixNano())
 	return state, nil

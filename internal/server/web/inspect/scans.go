@@ -19,7 +19,8 @@ import (
 // These are the values of ScanStatus.State.
 const (
 	ScanNoFindings = "no_findings"
-	ScanNoPackages = "no_packages" // the scanner recognized no packages, so it could find nothing
+	ScanNoPackages = "no_packages"        // the scanner recognized no packages, so it could find nothing
+	ScanUnchecked  = "system_not_checked" // there are no findings, but the system was left out
 	ScanFindings   = "findings"
 	ScanMissing    = "not_scanned"
 	ScanFailed     = "failed"
@@ -27,16 +28,18 @@ const (
 
 // scanStates lists the scan states in order of increasing precedence. If the images of an index
 // have different states, the index gets the state that comes last in this list.
-var scanStates = []string{ScanNoFindings, ScanNoPackages, ScanFindings, ScanMissing, ScanFailed}
+var scanStates = []string{ScanNoFindings, ScanNoPackages, ScanUnchecked, ScanFindings, ScanMissing, ScanFailed}
 
 // ScanStatus describes the scan status of an image. It is absent for artifacts, and before the
-// registry's first scan. For several platforms, it has only the worst state and the highest count
-// at each level.
+// registry's first scan. For several platforms, it has only the worst state and system, and the
+// highest count at each level.
 type ScanStatus struct {
-	State string `json:"state" jsonschema:"enum=no_findings,enum=no_packages,enum=findings,enum=not_scanned,enum=failed"`
+	State string `json:"state" jsonschema:"enum=no_findings,enum=no_packages,enum=system_not_checked,enum=findings,enum=not_scanned,enum=failed"`
 	// Findings counts the findings of the last successful scan by severity, even if a later scan
 	// failed. For an index, the count for each severity is the maximum over the index's platforms.
 	Findings scan.Counts `json:"findings"`
+	// For an index, the system with the worst support. Absent if the scanner did not tell.
+	System scan.System `json:"system,omitzero"`
 	// The time of the last successful scan. A failed scan keeps its results.
 	//
 	// The remaining fields are set only for a single image, not for an index with several images.
@@ -55,11 +58,14 @@ func statusOf(r scans.Result) *ScanStatus {
 	if s := r.Summary; s != nil {
 		status = &ScanStatus{
 			State: ScanNoFindings, Findings: s.Findings, Scanned: s.Scanned, Scanner: s.Scanner, Database: s.Database, Packages: s.Packages, Fixable: s.Fixable.Total(),
-			Suppressed: s.Suppressed,
+			System: s.System, Suppressed: s.Suppressed,
 		}
-		if s.Findings.Total() > 0 {
+		switch {
+		case s.Findings.Total() > 0:
 			status.State = ScanFindings
-		} else if s.Packages == 0 {
+		case s.System.IsUnchecked():
+			status.State = ScanUnchecked
+		case s.Packages == 0:
 			status.State = ScanNoPackages
 		}
 	}
@@ -71,15 +77,21 @@ func statusOf(r scans.Result) *ScanStatus {
 	return status
 }
 
-// Label returns the state as text for display. It returns "" for a complete scan with findings, for
-// which the page shows only the counts.
+// Label returns the state as text for display. It returns "" if the counts or the system's warning
+// say enough.
 func (s *ScanStatus) Label() string {
 	if s.State == ScanMissing && s.Findings.Total() > 0 {
 		return "partly scanned"
 	}
-	return map[string]string{
+	label := map[string]string{
 		ScanNoFindings: "no findings", ScanNoPackages: "no packages recognized", ScanMissing: "not scanned", ScanFailed: "scan failed",
 	}[s.State]
+	// A scanner may lack advisories for a system without saying so, which only the reader can know.
+	isEmpty := s.State == ScanNoFindings || s.State == ScanNoPackages
+	if isEmpty && s.System.Name != "" && s.System.Warning() == "" {
+		label += " (" + s.System.Name + ")"
+	}
+	return label
 }
 
 // Others returns the number of findings with a severity below "high".
@@ -104,7 +116,7 @@ func (s *ScanStatus) Combine(other *ScanStatus) *ScanStatus {
 		return cmp.Or(s, other)
 	}
 	state := scanStates[max(slices.Index(scanStates, s.State), slices.Index(scanStates, other.State))]
-	return &ScanStatus{State: state, Findings: s.Findings.Max(other.Findings)}
+	return &ScanStatus{State: state, Findings: s.Findings.Max(other.Findings), System: s.System.Worse(other.System)}
 }
 
 // ReadScanStatus returns the combined status of one or more images.
