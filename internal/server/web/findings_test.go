@@ -83,6 +83,7 @@ func TestPagesDistinguishTheStatesOfScans(t *testing.T) {
 		"repository/app":                            "partly scanned",
 		"image/app:unscanned":                       "not scanned",
 		"image/app:clean":                           "no findings",
+		"vulnerabilities?wait=1":                    "not checked the system packages of 1 image",
 		"image/app:kali":                            "no findings (&lt;i&gt;kali)",
 		"image/app:stretch":                         "stretch gets no more fixes",
 		"image/app:fedora":                          "fedora unsupported, not checked",

@@ -17,6 +17,8 @@ type Coverage struct {
 	Images       int `json:"images"`        // platform images, without image indexes and artifacts
 	WithPackages int `json:"with_packages"` // the images with a complete package list
 	Scanned      int `json:"scanned"`       // the images whose findings were searched
+	// The scanned images whose system packages were not checked.
+	UncheckedSystems int `json:"unchecked_systems,omitempty"`
 	// OldestScan is the time of the oldest result among the scanned images. That result cannot
 	// include vulnerabilities that were published later.
 	OldestScan time.Time `json:"oldest_scan,omitzero"`
@@ -44,6 +46,9 @@ func (c *Coverage) add(r *repository) {
 		}
 		if m.scan.isIndexed() {
 			c.Scanned++
+			if m.scan.isUnchecked {
+				c.UncheckedSystems++
+			}
 			if at := m.scan.succeeded.Time(); c.Scanned == 1 || at.Before(c.OldestScan) {
 				c.OldestScan = at.UTC()
 			}
@@ -71,6 +76,9 @@ func (c Coverage) String() string {
 	} else {
 		text += fmt.Sprintf(". Searched %s, the oldest from %s.",
 			count(c.Scanned, "vulnerability scan", "vulnerability scans"), c.OldestScan.Format("2 January 2006"))
+	}
+	if c.UncheckedSystems > 0 {
+		text += " The scanner has not checked the system packages of " + count(c.UncheckedSystems, "image", "images") + "."
 	}
 	if c.Omitted > 0 {
 		text += " The search index is full, and lacks " + count(c.Omitted, "image", "images") + "."

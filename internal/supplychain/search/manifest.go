@@ -76,10 +76,11 @@ type attachedSBOM struct {
 
 type scanState struct {
 	packageList
-	attempted format.Timestamp      // 0 if no scan was attempted
-	succeeded format.Timestamp      // 0 if there is no result
-	failed    bool                  // the last attempt failed
-	vex       unique.Handle[string] // the result's scan.Report.VEX, which most images share
+	isUnchecked bool                  // the scanner has left out the system's packages
+	attempted   format.Timestamp      // 0 if no scan was attempted
+	succeeded   format.Timestamp      // 0 if there is no result
+	failed      bool                  // the last attempt failed
+	vex         unique.Handle[string] // the result's scan.Report.VEX, which most images share
 }
 
 // isIndexed reports whether the image has a scan result, and that result was not left out of the
@@ -234,6 +235,7 @@ func (u *update) readScan(ctx context.Context, repository string, m *manifest, a
 	// Trivy lists no packages of a system that it does not support.
 	isComplete := len(report.Packages) > 0 && report.System.Support != scan.Unsupported
 	state.packageList = packageList{terms: list, complete: fits && isComplete, omitted: !fits}
+	state.isUnchecked = report.System.IsUnchecked()
 	state.vex = unique.Make(report.VEX)
 	state.succeeded = format.Timestamp(scanned.UnixNano())
 	return state, nil
