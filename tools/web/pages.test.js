@@ -28,7 +28,7 @@ before(async () => {
     package: i === 5 ? evil : "org.apache.logging.log4j:log4j-core", version: "2.14.1", fix: i % 2 ? undefined : "2.15.0",
   }));
   const report = { scanner: "grype 0.110.0", database: "2026-12-01T00:00:00Z", packages: [{ name: "org.apache.logging.log4j:log4j-core", version: "2.14.1" }, { name: evil }] };
-  await storeScan(image, { report: { ...report, findings: findings.slice(0, 12) } });
+  await storeScan(image, { report: { ...report, system: { name: evil, support: "unsupported" }, findings: findings.slice(0, 12) } });
   await storeScan(newer, { report: { ...report, findings: findings.slice(9) } });
   await storeScan(newer, { failure: evil });
   for (let i = 0; i < 60; i++) await registry.push(`team-${i % 7}/service-${i}`, { tags: ["1"] });
@@ -107,7 +107,9 @@ test("the files and the base of an image are on accessible pages", async (t) => 
   await other.push("app", { tags: ["1"], layers: [layer("etc/a"), layer("etc/a"), layer(`${"long".repeat(50)}/${evil}`)] });
   await other.push("base", { tags: ["1", "2"], layers: [layer("etc/b")] });
   for (const options of /** @type {const} */ ([{ colorScheme: "light" }, { colorScheme: "dark" }, { viewport: { width: 390, height: 800 } }])) {
-    const page = await open(t, other.url + "/ui/derived/base:2?wait=1", options);
+    const page = await open(t, other.url + "/ui/derived/base:1?wait=1", options);
+    await page.getByText("1 tag in 1 repository is built on an earlier image").waitFor();
+    await accessible(page);
     for (const path of ["/ui/files/app:1", "/ui/compare/files?from=base:2&to=app:1", "/ui/image/app:1"]) {
       await page.goto(other.url + path);
       await page.locator("tbody tr").nth(2).waitFor();

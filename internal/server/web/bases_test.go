@@ -45,7 +45,7 @@ func TestBases(t *testing.T) {
 	require.Regexp(t, `(?s)href="/ui/image/app:1".*href="/ui/image/python:3".*href="/ui/image/python:3"`, s.expect(http.StatusOK, "/ui/derived/debian@"+string(old.Digest)+"?wait=1"))
 	page = s.expect(http.StatusOK, "/ui/derived/debian:12?wait=1")
 	require.Contains(t, page, "No tagged image")
-	require.Contains(t, page, old.Digest.Encoded()+`">what is built on its earlier image`)
+	require.Regexp(t, `(?s)Needs a rebuild.*href="/ui/image/app:1".*href="/ui/image/python:3".*Built on its current image`, page)
 	require.Contains(t, s.expect(http.StatusOK, "/ui/untagged/debian?wait=1"), old.Digest.Encoded()+`">2 tags built on it`)
 
 	s.layered("debian", "latest", nil, []byte("new"))

@@ -22,6 +22,9 @@ type DerivedPage struct {
 	Deleted bool `json:"deleted,omitempty"` // the image or its tag is deleted, but restorable
 	// The image that the tag named before, if that is stored or restorable.
 	Earlier digest.Digest `json:"earlier,omitempty"`
+	// What is built on the tag's earlier images, and needs a rebuild. Absent for a digest, and for
+	// a tag that is deleted or has never moved.
+	Rebuilds *search.Rebuilds `json:"rebuilds,omitempty"`
 	search.DerivedImages
 	Paging
 }
@@ -60,26 +63,32 @@ func (h *Handler) derived(r *route.Request) (*route.Page, error) {
 	}
 	v := &DerivedPage{ShownImage: shownImage(t), Deleted: isDeleted, DerivedImages: *found, Paging: pages(r.URL.Query(), first, found.Count, rows)}
 	if t.Tag != "" {
-		if v.Earlier, err = h.previousImage(r.Context(), t); err != nil {
+		if err := h.addRebuilds(r, v, t); err != nil {
 			return nil, err
 		}
 	}
 	p := &route.Page{Title: "Images built on " + t.Reference(), Section: "repositories", Template: "derived.html", View: v}
-	p.Unfinished = found.PendingRepositories > 0 && !r.WantsFullResult()
+	isPending := found.PendingRepositories > 0 || (v.Rebuilds != nil && v.Rebuilds.Pending)
+	p.Unfinished = isPending && !r.WantsFullResult()
 	return p, nil
 }
 
-// previousImage returns the image that a tag named before the shown one, or "". After a patch, that
-// image has the list of what to rebuild.
-func (h *Handler) previousImage(ctx context.Context, t *inspect.Target) (digest.Digest, error) {
-	versions, err := h.tagVersions(ctx, t.Repository, t.Tag)
-	for _, v := range versions {
-		isAvailable := v.There || v.Until.After(h.opt.Now())
-		if isAvailable && v.Digest != t.Digest {
-			return v.Digest, nil
-		}
+// addRebuilds fills in what follows from the history of the tag t.
+func (h *Handler) addRebuilds(r *route.Request, v *DerivedPage, t *inspect.Target) error {
+	versions, err := h.tagVersions(r.Context(), t.Repository, t.Tag)
+	if err != nil {
+		return err
 	}
-	return "", err
+	earlier := slices.DeleteFunc(versions, func(e images.TagVersion) bool { return e.Digest == "" || e.Digest == t.Digest })
+	if i := slices.IndexFunc(earlier, func(e images.TagVersion) bool { return e.There || e.Until.After(h.opt.Now()) }); i >= 0 {
+		v.Earlier = earlier[i].Digest
+	}
+	if len(earlier) == 0 || v.Deleted {
+		return nil
+	}
+	base := images.ImageRef{Repository: t.Repository, Tag: t.Tag, Digest: t.Digest}
+	v.Rebuilds, err = h.opt.Search.Rebuilds(searchContext(r), base, t.Shown, r.Viewer.MayPull)
+	return err
 }
 
 // selectDerivedPlatforms returns the images that the page covers. Without a requested platform,

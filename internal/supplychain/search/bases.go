@@ -225,11 +225,7 @@ func nearerFirst(a, b found) int {
 
 // describeBases returns one Base for all copies of each ancestor.
 func describeBases(ancestors []found, shown *lineage) (bases []Base) {
-	copies := make([]describedCopy, len(ancestors))
-	for i, f := range ancestors {
-		copies[i] = describeCopy(f, shown)
-	}
-	excuseLatest(copies)
+	copies := describeCopies(ancestors, shown)
 	slices.SortFunc(copies, func(a, b describedCopy) int {
 		return cmp.Or(
 			nearerFirst(a.found, b.found), cmp.Compare(b.urgency(), a.urgency()), cmp.Compare(a.manifest.pushed, b.manifest.pushed),
@@ -269,6 +265,15 @@ func (f found) baseCopy() BaseCopy {
 	slices.SortFunc(c.Tags, moreSpecificFirst)
 	c.Tags = slices.Compact(c.Tags)
 	return c
+}
+
+func describeCopies(ancestors []found, shown *lineage) []describedCopy {
+	copies := make([]describedCopy, len(ancestors))
+	for i, f := range ancestors {
+		copies[i] = describeCopy(f, shown)
+	}
+	excuseLatest(copies)
+	return copies
 }
 
 func describeCopy(f found, shown *lineage) describedCopy {

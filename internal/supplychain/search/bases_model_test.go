@@ -56,7 +56,7 @@ func TestModelOfBases(t *testing.T) {
 	if seedtest.IsDefault() && !t.Failed() {
 		for _, outcome := range []string{
 			caseCachedSteps, caseOwnTag, caseForgotten, "warning", "remark", "copies", "earlier build", "deleted index", "built on a deleted image",
-			"dropped layer", "equal layers", "two bases",
+			"dropped layer", "equal layers", "two bases", "rebuild", "rebuild of one platform", "rebuild after several patches", "deleted base",
 		} {
 			require.Positive(t, seen[outcome], outcome)
 		}
@@ -71,12 +71,16 @@ type comparison struct {
 	visible func(string) bool
 	seen    map[string]int
 	nearest map[*buildtest.Manifest][]BaseCopy // as on the image's page
+	// moved holds the warnings and remarks on each image's page, which checkMovedTags has compared
+	// with the record.
+	moved map[*buildtest.Manifest][]MovedTag
 }
 
 func (c *comparison) checkAll() {
 	_, err := c.index.view(c.t.Context(), everything) // A page notices a new copy only within a minute.
 	require.NoError(c.t, err)
 	c.nearest = make(map[*buildtest.Manifest][]BaseCopy)
+	c.moved = make(map[*buildtest.Manifest][]MovedTag)
 	for _, m := range c.Manifests {
 		if c.isListable(m) {
 			c.checkBases(m)
@@ -89,6 +93,12 @@ func (c *comparison) checkAll() {
 		})
 		if c.visible(m.Repository) && m.State != buildtest.Erased && !m.IsCache && !isPlatform {
 			c.checkDerived(m)
+		}
+	}
+	for _, tag := range c.Tags {
+		if now := tag.Current(); now != nil && !now.IsCache && c.visible(tag.Repository) {
+			c.checkRebuilds(tag, "")
+			c.checkRebuilds(tag, now.Images()[0].Digest)
 		}
 	}
 }
@@ -182,6 +192,7 @@ func (c *comparison) checkBases(m *buildtest.Manifest) {
 		}
 		c.checkCopies(row, base)
 		c.checkMovedTags(row, base, shown)
+		c.moved[m] = append(c.moved[m], row.MovedTags...)
 	}
 	if len(bases) > 0 {
 		c.nearest[m] = bases[0].Copies
@@ -348,4 +359,79 @@ func (c *comparison) checkPlatformBases(row DerivedImage, repository string, pla
 	}
 	require.Equal(c.t, want, got, "wrong base of a platform of %s:%s", row.Repository, row.Tag)
 	c.seen["two bases"] += len(row.Bases) - 1
+}
+
+// checkRebuilds compares the list of a tag with the pages of all images, and with the FROM lines.
+func (c *comparison) checkRebuilds(base *buildtest.Tag, platform digest.Digest) {
+	t := c.t
+	found, err := c.index.Rebuilds(t.Context(), images.ImageRef{Repository: base.Repository, Tag: base.Name, Digest: base.Current().Digest}, platform, c.visible)
+	require.NoError(t, err)
+	require.False(t, found.Pending)
+	want, got := make(map[string][]string), make(map[string][]string)
+	from := make(map[digest.Digest]bool)
+	for _, tag := range c.Tags {
+		if tag.Current() == nil {
+			continue
+		}
+		for _, m := range tag.Current().Images() {
+			i := slices.IndexFunc(c.moved[m], func(move MovedTag) bool {
+				return move.Warning && move.Repository == base.Repository && move.Tag == base.Name && (platform == "" || move.To == platform)
+			})
+			if i >= 0 {
+				want[tag.String()] = append(want[tag.String()], "linux/"+m.Image.Config.Architecture)
+				from[c.moved[m][i].From] = true
+			} else if platform == "" && c.isListable(m) {
+				require.False(t, c.hasOutdatedFrom(m.Image, base), "missing rebuild: %s for %s", m.Image.Name, base)
+			}
+		}
+		if n := len(want[tag.String()]); platform == "" && n > 0 && n < len(tag.Current().Images()) {
+			c.seen["rebuild of one platform"]++
+		}
+	}
+	for _, r := range found.Repositories {
+		for _, row := range r.Tags {
+			got[r.Name+":"+row.Tag] = row.Platforms
+			if row.Platforms == nil {
+				got[r.Name+":"+row.Tag] = []string{"linux/" + c.Manifest(r.Name, row.Digest).Image.Config.Architecture}
+			}
+		}
+	}
+	require.Equal(t, want, got, "wrong rebuilds for %s", base)
+	require.Len(t, want, found.Count)
+	c.seen["rebuild"] += len(got)
+	if platform != "" && len(from) > 1 {
+		c.seen["rebuild after several patches"]++
+	}
+
+	deleted := make(map[*buildtest.Manifest]bool)
+	isGone := func(m *buildtest.Manifest) bool { return m.State != buildtest.Live }
+	for _, m := range wholeHistory(base) {
+		if m.State == buildtest.Erased || slices.ContainsFunc(m.Images(), isGone) {
+			deleted[m] = true
+		}
+	}
+	if !slices.Contains(base.History, nil) { // The registry may have forgotten a deleted tag.
+		require.LessOrEqual(t, found.DeletedBases, len(deleted), "too many deleted bases of %s", base)
+		// The search index remembers the platforms of an index that was erased since it was read.
+		maps.DeleteFunc(deleted, func(m *buildtest.Manifest, _ bool) bool { return !slices.ContainsFunc(m.Images(), isGone) })
+		require.GreaterOrEqual(t, found.DeletedBases, len(deleted), "too few deleted bases of %s", base)
+		c.seen["deleted base"] += found.DeletedBases
+	}
+}
+
+// hasOutdatedFrom reports whether a chain of FROM lines leads from an image to a stored earlier
+// image of a tag, whose files the tag has since replaced. It leaves out the documented exceptions.
+func (c *comparison) hasOutdatedFrom(image *buildtest.Image, tag *buildtest.Tag) bool {
+	architecture := image.Config.Architecture
+	now := tag.Current().For(architecture)
+	if now == nil || tag.Name == "latest" || image.Stage == now.Image.Stage || image.Continues(now.Image) {
+		return false
+	}
+	return slices.ContainsFunc(keptHistory(tag), func(m *buildtest.Manifest) bool {
+		base := m.For(architecture)
+		if base == nil || !c.isListable(base) || c.isEarlierBuild(base.Image, image, wholeHistory) {
+			return false
+		}
+		return image.IsBuiltOn(base.Image) && base.Image.Stage.Files() != now.Image.Stage.Files()
+	})
 }

@@ -3,6 +3,7 @@
 package search
 
 import (
+	"encoding/json"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -16,13 +17,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-var benchImages = flag.Int("images", 10_000, "the number of images in BenchmarkSearch")
+var benchImages = flag.Int("images", 10_000, "the number of images in the benchmarks")
 
 func cpuTime(b *testing.B) time.Duration {
 	var usage syscall.Rusage
@@ -115,6 +117,36 @@ func benchmarkOverview(b *testing.B, f *fixture) {
 		require.NoError(b, err)
 		require.Equal(b, *benchImages, o.Coverage.Scanned)
 		require.Len(b, report.Images, o.Running)
+	}
+	b.ReportMetric((cpuTime(b)-cpu).Seconds()/float64(b.N), "cpu-s/op")
+}
+
+// BenchmarkRebuilds lists what needs a rebuild after 25 patches of the base of all images.
+func BenchmarkRebuilds(b *testing.B) {
+	const patches, perRepository = 25, 50
+	f := newFixture(b, Options{Wait: time.Hour})
+	push := func(repository, tag string, layers ...string) digest.Digest {
+		var config v1.Image
+		for _, layer := range layers {
+			config.RootFS.DiffIDs = append(config.RootFS.DiffIDs, digest.FromString(layer))
+		}
+		content, err := json.Marshal(config)
+		require.NoError(b, err)
+		return imagestest.Put(b, f.images, repository, imagestest.Image(b, imagestest.PutBlob(b, f.images, repository, content), nil), tag).Digest
+	}
+	base := images.ImageRef{Repository: "os", Tag: "1"}
+	for i := range patches + 1 {
+		base.Digest = push("os", "1", fmt.Sprint("os ", i))
+	}
+	for i := range *benchImages {
+		push(fmt.Sprint("app-", i/perRepository), fmt.Sprint(i), fmt.Sprint("os ", i%patches), "runtime", fmt.Sprint("app ", i))
+	}
+	f.search("nothing")
+	cpu := cpuTime(b)
+	for b.Loop() {
+		found, err := f.Rebuilds(b.Context(), base, "", everything)
+		require.NoError(b, err)
+		require.Equal(b, *benchImages, found.Count)
 	}
 	b.ReportMetric((cpuTime(b)-cpu).Seconds()/float64(b.N), "cpu-s/op")
 }

@@ -44,6 +44,8 @@ type tag struct {
 	version format.Timestamp // the timestamp of the tag's record
 	digest  digest.Digest
 	former  []digest.Digest // the manifests in the tag's history, newest first
+	// isHistoryFull means that the tag may have named further manifests.
+	isHistoryFull bool
 	// images are the stored images that the tag leads to, directly or through an index.
 	images []*manifest
 	named  []namedImage // the present and former images, newest first; nil without a history
@@ -130,7 +132,10 @@ func (u *update) readTags(ctx context.Context, r *repository, list *store.List, 
 		}
 		for _, t := range tags {
 			if t.Digest != "" {
-				r.tags = append(r.tags, tag{name: t.Name, version: t.Record.Timestamp, digest: t.Digest, former: formerManifests(t)})
+				r.tags = append(r.tags, tag{
+					name: t.Name, version: t.Record.Timestamp, digest: t.Digest,
+					former: formerManifests(t), isHistoryFull: len(t.History) >= db.MaxHistory,
+				})
 			}
 			if e, _ := list.Get(t.Name); t.Digest == "" || db.Pending(&e, t.Record) {
 				r.settled = false
