@@ -24,8 +24,10 @@ type ComparedPair struct {
 	From      Compared           `json:"from"`
 	To        Compared           `json:"to"`
 	Platforms []inspect.Platform `json:"platforms,omitempty"` // the platforms of the second image, if it is an index
-	HasFiles  bool               `json:"-"`                   // both are container images
-	Requested string             `json:"-"`                   // the query parameter "platform"
+	// The platforms of both images. Absent unless one of them is an index.
+	PlatformChanges []inspect.PlatformChange `json:"platform_changes,omitempty"`
+	HasFiles        bool                     `json:"-"` // both are container images
+	Requested       string                   `json:"-"` // the query parameter "platform"
 }
 
 // Comparison describes the differences between two images. An empty list means no differences only
@@ -111,8 +113,11 @@ func (h *Handler) comparedTargets(r *route.Request) (from, to *inspect.Target, e
 	if from, err = resolve("from", ""); err != nil {
 		return nil, nil, err
 	}
-	if platform == "" && len(from.Platforms) == 0 {
-		platform = h.inspector.PlatformOf(r.Context(), from).Name
+	if platform == "" {
+		if to, err = resolve("to", ""); err != nil {
+			return nil, nil, err
+		}
+		platform = inspect.CommonPlatform(h.platformChanges(r.Context(), from, to))
 	}
 	if to, err = resolve("to", platform); err != nil {
 		return nil, nil, err
@@ -127,14 +132,53 @@ func (h *Handler) comparedPair(r *route.Request, from, to *inspect.Target) Compa
 		platform := h.inspector.PlatformOf(r.Context(), t).Name
 		return Compared{Repository: t.Repository, Tag: t.Tag, Digest: t.Digest, Platform: platform, Bytes: t.Image.Size(), Pushed: t.Manifest.Pushed}
 	}
-	return ComparedPair{From: describe(from), To: describe(to), Platforms: to.Platforms, HasFiles: from.Image.HasFiles() && to.Image.HasFiles(), Requested: r.Query("platform")}
+	return ComparedPair{
+		From: describe(from), To: describe(to), Platforms: to.Platforms, PlatformChanges: h.platformChanges(r.Context(), from, to),
+		HasFiles: from.Image.HasFiles() && to.Image.HasFiles(), Requested: r.Query("platform"),
+	}
+}
+
+// platformChanges returns nil unless one of the images is an index.
+func (h *Handler) platformChanges(ctx context.Context, from, to *inspect.Target) []inspect.PlatformChange {
+	if len(from.Platforms)+len(to.Platforms) == 0 {
+		return nil
+	}
+	platformsOf := func(t *inspect.Target) []inspect.Platform {
+		if len(t.Platforms) > 0 {
+			return t.Platforms
+		}
+		only := h.inspector.PlatformOf(ctx, t)
+		only.Name = cmp.Or(only.Name, display.Short(t.Digest))
+		return []inspect.Platform{only}
+	}
+	return inspect.ComparePlatforms(platformsOf(from), platformsOf(to))
+}
+
+// PlatformsThatAre returns the names of the platforms with a certain change.
+func (p ComparedPair) PlatformsThatAre(change string) (names []string) {
+	for _, c := range p.PlatformChanges {
+		if c.Change == change {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// ChangeOf returns the change of a platform of the second image, or "" if it is the same.
+func (p ComparedPair) ChangeOf(name string) string {
+	i := slices.IndexFunc(p.PlatformChanges, func(c inspect.PlatformChange) bool { return c.Name == name && c.Change != "same" })
+	if i < 0 {
+		return ""
+	}
+	return p.PlatformChanges[i].Change
+}
+
+func (p ComparedPair) platformsDiffer() bool {
+	return len(p.PlatformsThatAre("same")) < len(p.PlatformChanges)
 }
 
 func comparisonNotices(from, to *inspect.Target) (notices display.Notices) {
 	notices.Merge(slices.Concat(from.Notices, to.Notices))
-	if from.Digest != to.Digest && max(len(from.Platforms), len(to.Platforms)) > 1 {
-		notices.Add("Only one platform is compared at a time. The others may differ.")
-	}
 	return notices
 }
 
@@ -165,7 +209,8 @@ func (h *Handler) compare(r *route.Request) (*route.Page, error) {
 		v.Config = append(differences(from.settings, to.settings), differences(from.labels, to.labels)...)
 		v.Config = display.FirstRows(v.Config, maxRows, "configuration differences", &v.Notices)
 	}
-	if from.Digest != to.Digest && hasSameSteps && v.ConfigCompared && len(v.Config) == 0 {
+	isExplained := from.Digest == to.Digest || (from.Shown == to.Shown && v.platformsDiffer())
+	if !isExplained && hasSameSteps && v.ConfigCompared && len(v.Config) == 0 {
 		if v.Other, err = h.inspector.DocumentDifferences(r.Context(), before, after); err != nil {
 			return nil, err
 		}

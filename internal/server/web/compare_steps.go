@@ -3,6 +3,7 @@ package web
 import (
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
@@ -96,7 +97,7 @@ func alignSteps(from, to []inspect.Layer) []Step {
 	return steps
 }
 
-// pairByCommand pairs the steps with equal commands, and the steps between those by position.
+// pairByCommand pairs the steps with equal commands, and the others by their instruction.
 func pairByCommand(from, to []*inspect.Layer) (steps []Step) {
 	commands := make([]string, len(from))
 	for i, step := range from {
@@ -108,12 +109,12 @@ func pairByCommand(from, to []*inspect.Layer) (steps []Step) {
 		if partner < 0 || step.Command == "" {
 			continue
 		}
-		steps = append(steps, pairByPosition(from[:partner], to[start:i])...)
+		steps = append(steps, pairByInstruction(from[:partner], to[start:i])...)
 		steps = append(steps, Step{LayerPair{from[partner], step}, "changed"})
 		from, commands = from[partner+1:], commands[partner+1:]
 		start = i + 1
 	}
-	return append(steps, pairByPosition(from, to[start:])...)
+	return append(steps, pairByInstruction(from, to[start:])...)
 }
 
 var (
@@ -132,19 +133,44 @@ func shortStep(command string) string {
 	return contentHash.ReplaceAllString(buildArguments.ReplaceAllString(command, "RUN $1 "), "$1")
 }
 
-// pairByPosition never pairs a layer with a step that has none.
-func pairByPosition(from, to []*inspect.Layer) (steps []Step) {
+// stepKind says which steps can be versions of each other.
+type stepKind struct {
+	instruction string // such as RUN
+	hasLayer    bool
+}
+
+// pairByInstruction pairs steps of the same kind, and keeps their order.
+func pairByInstruction(from, to []*inspect.Layer) (steps []Step) {
+	// Without a history, only the positions of the layers can be compared.
+	hasNoCommand := func(step *inspect.Layer) bool { return step.Command == "" && step.Digest != "" }
+	lacksHistory := slices.ContainsFunc(slices.Concat(from, to), hasNoCommand)
+	kindOf := func(step *inspect.Layer) stepKind {
+		instruction, _, _ := strings.Cut(shortStep(step.Command), " ")
+		if lacksHistory && step.Digest != "" {
+			instruction = ""
+		}
+		return stepKind{instruction, step.Digest != ""}
+	}
+	// surplus is the number of remaining steps of each kind in from, minus that in to.
+	surplus := make(map[stepKind]int)
+	for _, step := range from {
+		surplus[kindOf(step)]++
+	}
+	for _, step := range to {
+		surplus[kindOf(step)]--
+	}
 	for len(from) > 0 || len(to) > 0 {
-		hasBoth := len(from) > 0 && len(to) > 0
 		switch {
-		case hasBoth && (from[0].Digest == "") == (to[0].Digest == ""):
+		case len(from) > 0 && len(to) > 0 && kindOf(from[0]) == kindOf(to[0]):
 			steps = append(steps, Step{LayerPair{from[0], to[0]}, "changed"})
 			from, to = from[1:], to[1:]
-		case len(to) == 0, hasBoth && from[0].Digest == "":
+		case len(to) == 0, len(from) > 0 && surplus[kindOf(from[0])] > 0:
 			steps = append(steps, Step{LayerPair{From: from[0]}, "removed"})
+			surplus[kindOf(from[0])]--
 			from = from[1:]
 		default:
 			steps = append(steps, Step{LayerPair{To: to[0]}, "added"})
+			surplus[kindOf(to[0])]++
 			to = to[1:]
 		}
 	}

@@ -20,8 +20,9 @@ import (
 // stepsOf has a layer for each capital letter, and a step without a layer for each small one.
 func stepsOf(letters string) (steps []inspect.Layer) {
 	for _, c := range letters {
-		step := inspect.Layer{Command: string(c)}
+		step := inspect.Layer{Command: "ENV " + string(c)}
 		if c < 'a' {
+			step.Command = "RUN " + string(c)
 			step.Digest = digest.FromString(string(c))
 		}
 		steps = append(steps, step)
@@ -42,7 +43,7 @@ func TestStepsAreMatchedByDigest(t *testing.T) {
 			none := new(inspect.Layer)
 			got = append(got, cmp.Or(step.From, none).Command+cmp.Or(step.To, none).Command+":"+step.Change)
 		}
-		require.Equal(t, want, strings.Join(got, " "), pair)
+		require.Equal(t, want, strings.NewReplacer("ENV ", "", "RUN ", "").Replace(strings.Join(got, " ")), pair)
 	}
 }
 
@@ -117,7 +118,7 @@ func TestLinksKeepTheirPlatform(t *testing.T) {
 		s.view("/ui/compare?from=app:0&to=app:1&platform="+url.QueryEscape(platform), &v)
 		require.Equal(t, digest.FromString(fmt.Sprint(0, at)), v.Layers[0].From.Digest, platform)
 		require.Equal(t, digest.FromString(fmt.Sprint(1, at)), v.Layers[0].To.Digest, platform)
-		require.Len(t, v.Notices, 1, platform)
+		require.Empty(t, v.Notices, platform)
 	}
 	s.view("/ui/image/app:1?platform="+image.Platforms[6].Name, &image)
 	require.True(t, image.Platforms[6].Selected, "the second image of one platform")
@@ -159,4 +160,26 @@ func TestShortSteps(t *testing.T) {
 	} {
 		require.Equal(t, want, shortStep(command))
 	}
+}
+
+func TestStepsArePairedByInstruction(t *testing.T) {
+	from := []inspect.Layer{{Command: "USER a"}, {Command: "HEALTHCHECK a"}, {Command: "ENTRYPOINT a"}}
+	to := []inspect.Layer{{Command: "LABEL b"}, {Command: "HEALTHCHECK b"}, {Command: "ENTRYPOINT b"}}
+	require.Equal(t, []Step{
+		{LayerPair{From: &from[0]}, "removed"}, {LayerPair{To: &to[0]}, "added"},
+		{LayerPair{&from[1], &to[1]}, "changed"}, {LayerPair{&from[2], &to[2]}, "changed"},
+	}, alignSteps(from, to))
+}
+
+func TestCommandsBelongToTheLastLayersIfTheBaseHasNoHistory(t *testing.T) {
+	s := newSite(t)
+	base, app := s.blob("app", []byte("base"), v1.MediaTypeImageLayer), s.blob("app", []byte("app"), v1.MediaTypeImageLayer)
+	s.put("app", s.manifestWith(`{"history":[{"created_by":"ENV a","empty_layer":true},{"created_by":"COPY app"}]}`, base, app), "ci", "1")
+	var v Comparison
+	s.view("/ui/compare?from=app:1&to=app:1", &v)
+	var got []string
+	for _, step := range v.Steps {
+		got = append(got, step.To.Command+" "+string(step.To.Digest))
+	}
+	require.Equal(t, []string{" " + string(base.Digest), "ENV a ", "COPY app " + string(app.Digest)}, got)
 }

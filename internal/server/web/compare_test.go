@@ -1,12 +1,16 @@
 package web
 
 import (
+	"fmt"
 	"net/http"
 	"net/url"
 	"testing"
 
 	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // The comparison of two images covers their packages, layers, and configuration.
@@ -52,4 +56,34 @@ func TestCompare(t *testing.T) {
 		status, _ := s.get("/ui/compare?" + q)
 		require.Equal(t, http.StatusNotFound, status, q)
 	}
+}
+
+func TestComparisonNamesThePlatformsThatDiffer(t *testing.T) {
+	s := newSite(t)
+	image := func(architecture, layer string) v1.Descriptor {
+		platform := v1.Platform{OS: "linux", Architecture: architecture}
+		d := s.image("app", "ci", platform, []string{"RUN"}, [][]byte{[]byte(layer)}, architecture+"-"+layer)
+		d.Platform = &platform
+		return d
+	}
+	intel, arm := image("amd64", "a"), image("arm64", "a")
+	s.put("app", registrytest.IndexOf(intel, arm, image("s390x", "a")), "ci", "1")
+	s.put("app", registrytest.IndexOf(intel, image("arm64", "b"), image("riscv64", "a")), "ci", "2")
+	s.put("app", registrytest.IndexOf(image("ppc64le", "a"), arm), "ci", "3")
+	for query, want := range map[string]string{
+		"from=1&to=2":       "linux/arm64 [{linux/amd64 same} {linux/arm64 changed} {linux/riscv64 added} {linux/s390x removed}]",
+		"from=1&to=3":       "linux/arm64 [{linux/ppc64le added} {linux/arm64 same} {linux/amd64 removed} {linux/s390x removed}]",
+		"from=1&to=arm64-b": "linux/arm64 [{linux/arm64 changed} {linux/amd64 removed} {linux/s390x removed}]",
+		"from=arm64-a@" + string(arm.Digest) + "&to=3": "linux/arm64 [{linux/ppc64le added} {linux/arm64 same}]",
+		"from=1&to=2&platform=linux/amd64":             "linux/amd64 [{linux/amd64 same} {linux/arm64 changed} {linux/riscv64 added} {linux/s390x removed}]",
+	} {
+		var v Comparison
+		s.view("/ui/compare?repository=app&"+query, &v)
+		require.Equal(t, want, fmt.Sprint(v.To.Platform, " ", v.PlatformChanges), query)
+		require.Equal(t, v.To.Platform, v.From.Platform, query)
+		require.Empty(t, v.Other, query)
+	}
+	page := s.expect(http.StatusOK, "/ui/compare?from=app:1&to=app:2")
+	require.Regexp(t, `Only the first image has .*linux/s390x`, page)
+	require.Contains(t, page, `linux/arm64 <span class="tag warning">changed</span>`)
 }

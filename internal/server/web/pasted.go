@@ -106,6 +106,10 @@ func (h *Handler) completed(r *route.Request, text string) string {
 	reference := h.pasted(r, text)
 	repository := r.Query("repository")
 	if name, d, hasDigest := strings.Cut(reference, "@"); hasDigest {
+		// A single word is a tag if the repository has that digest.
+		if own := h.expandDigest(r, repository, d); own != "" && !strings.ContainsAny(name, "/:") {
+			return repository + "@" + string(own)
+		}
 		name = repositoryOf(name)
 		return name + "@" + cmp.Or(string(h.expandDigest(r, name, d)), d)
 	}

@@ -91,6 +91,8 @@ func (in *Inspector) ReadConfig(ctx context.Context, repository string, m *Manif
 // only a command.
 func StepsOf(m *Manifest, config *v1.Image) (steps []Layer) {
 	layers := LayersOf(m, config)
+	unrecorded := max(len(layers)-countLayers(config.History), 0)
+	steps, layers = slices.Clone(layers[:unrecorded]), layers[unrecorded:]
 	for _, step := range config.History {
 		if step.EmptyLayer {
 			steps = append(steps, Layer{Command: dockerfileCommand(step.CreatedBy)})
@@ -99,23 +101,33 @@ func StepsOf(m *Manifest, config *v1.Image) (steps []Layer) {
 			layers = layers[1:]
 		}
 	}
-	return append(steps, layers...)
+	return steps
+}
+
+func countLayers(history []v1.History) (n int) {
+	for _, step := range history {
+		if !step.EmptyLayer {
+			n++
+		}
+	}
+	return n
 }
 
 // commands returns the build command of each layer, taken from the image's history. It skips the
 // history entries that changed only the configuration, because they created no layer.
+//
+// A history that is too short belongs to the last layers, because its base had none.
 func commands(history []v1.History, layers int) []string {
 	list := make([]string, layers)
-	i := 0
+	i := layers - countLayers(history)
+	if i < 0 {
+		return list // The history does not match the layers.
+	}
 	for _, step := range history {
-		if step.EmptyLayer {
-			continue
+		if !step.EmptyLayer {
+			list[i] = dockerfileCommand(step.CreatedBy)
+			i++
 		}
-		if i == layers {
-			return make([]string, layers) // The history does not match the layers.
-		}
-		list[i] = dockerfileCommand(step.CreatedBy)
-		i++
 	}
 	return list
 }
