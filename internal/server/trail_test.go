@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/auditsearch"
@@ -63,6 +64,34 @@ func TestPusherIsMarkedUntilItPulls(t *testing.T) {
 		require.Len(t, v.Pullers, 1)
 		require.Equal(t, method == "HEAD", v.Pullers[0].PushCheck)
 	}
+}
+
+func TestPulledByCoversAllImagesOfATag(t *testing.T) {
+	t.Parallel()
+	longtest.Skip(t)
+	r := trailConfig(t).start(t)
+	lead := clientAs(t, r.url, "lea")
+	platform := registrytest.ImageFor("amd64", registrytest.Layer("layer"))
+	index := lead.Push("app", registrytest.Index(platform), "main")
+	as(t, "bob").Expect(http.StatusOK, "GET", r.url+"/v2/app/manifests/main", nil)
+	as(t, "root").Expect(http.StatusOK, "GET", r.url+"/v2/app/manifests/"+string(platform.Digest), nil)
+	pullers := func(reference string) (list []string) {
+		var v web.PulledBy
+		as(t, "lea").GetJSON(r.url+"/ui/pulled/"+reference, &v)
+		for _, p := range v.Pullers {
+			list = append(list, fmt.Sprint(p.User, p.Digests))
+		}
+		return list
+	}
+	byTag, byDigest := fmt.Sprintf("bob[%s]", index.Digest), fmt.Sprintf("root[%s]", platform.Digest)
+	next := lead.Push("app", registrytest.Image("next"), "main")
+	require.ElementsMatch(t, []string{byTag, byDigest}, pullers("app:main"))
+	require.Empty(t, pullers("app@"+string(next.Digest)))
+
+	for i := range images.MaxHistory {
+		lead.Push("app", registrytest.Image(fmt.Sprint(i)), "main")
+	}
+	require.Equal(t, []string{byTag}, pullers("app:main"), "after the history has forgotten the image")
 }
 
 func TestPulledBy(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 )
@@ -37,7 +38,10 @@ type Puller struct {
 // PullQuery selects the pulls of some manifests.
 type PullQuery struct {
 	// IsIndex has a key for each manifest.
-	IsIndex       map[digest.Digest]bool
+	IsIndex map[digest.Digest]bool
+	// Tag, unless it is zero, also selects the pulls of that tag, whatever manifest they got. Such a
+	// search is slower.
+	Tag           images.ImageRef
 	Visible       func(repository string) bool
 	Since, Before time.Time
 	// IsDetailed distinguishes a user's addresses and tokens, and reveals them.
@@ -52,6 +56,7 @@ func (s *Searcher) PulledBy(ctx context.Context, q PullQuery) ([]Puller, Found, 
 	isCut := false
 	add := func(e trail.Entry) bool {
 		isIndex, isWanted := q.IsIndex[e.Digest]
+		isWanted = isWanted || (e.Repository == q.Tag.Repository && slices.Contains(e.Tags, q.Tag.Tag))
 		if !isWanted || e.Action != access.Pull || (e.Denied && isIndex) || !q.Visible(e.Repository) {
 			return false
 		}
@@ -69,9 +74,11 @@ func (s *Searcher) PulledBy(ctx context.Context, q PullQuery) ([]Puller, Found, 
 		pullers[k].add(e.Record, isIndex)
 		return false // The search continues, because it has no entries.
 	}
-	found, err := s.Find(ctx, trail.Query{
-		Since: q.Since, Before: q.Before, Kinds: []trail.Kind{trail.Pulls, trail.Changes}, Digests: q.IsIndex, Match: add, Limit: 1,
-	})
+	query := trail.Query{Since: q.Since, Before: q.Before, Kinds: []trail.Kind{trail.Pulls, trail.Changes}, Match: add, Limit: 1}
+	if q.Tag.Tag == "" {
+		query.Digests = q.IsIndex
+	}
+	found, err := s.Find(ctx, query)
 	if isCut {
 		found.Gaps.Add("Only the %d most recent clients are listed.", maxPullers)
 	}

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"net/http"
 	"slices"
 	"time"
@@ -19,7 +20,7 @@ import (
 const pulledDays = 30
 
 // PulledBy describes the clients that have recently pulled an image, one of its platforms, an index
-// that lists it, or a copy.
+// that lists it, or a copy. For a tag, it also covers the earlier images and their platforms.
 type PulledBy struct {
 	TracedImage
 	Pullers  []auditsearch.Puller `json:"pullers"` // the most recent first
@@ -43,7 +44,11 @@ func (h *Handler) pulledBy(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 	v := &PulledBy{TracedImage: image}
-	v.Pullers, v.Coverage, err = h.findPullers(r, formsOf(image.Digest, uses.Platforms, uses.Copies), &v.Notices)
+	q := auditsearch.PullQuery{IsIndex: formsOf(image.Digest, uses.Platforms, uses.Copies)}
+	if err := h.addEarlierForms(r.Context(), &q, image); err != nil {
+		return nil, err
+	}
+	v.Pullers, v.Coverage, err = h.findPullers(r, q, &v.Notices)
 	if err != nil {
 		return nil, err
 	}
@@ -65,16 +70,40 @@ func formsOf(d digest.Digest, platforms []digest.Digest, lists ...[]search.UsedI
 	return isIndex
 }
 
-// findPullers searches the trail for the pulls that the viewer may see.
-func (h *Handler) findPullers(r *route.Request, forms map[digest.Digest]bool, notices *display.Notices) (pullers []auditsearch.Puller, _ auditsearch.Coverage, _ error) {
+// addEarlierForms extends a query to the earlier images of a tag.
+func (h *Handler) addEarlierForms(ctx context.Context, q *auditsearch.PullQuery, image TracedImage) error {
+	if image.historyBegins.After(h.pulledSince()) {
+		q.Tag = images.ImageRef{Repository: image.Repository, Tag: image.Tag}
+	}
+	for _, d := range image.Earlier {
+		var platforms []inspect.Platform
+		m, err := h.opt.Commands.Store.ManifestEvenIfDeleted(ctx, image.Repository, d)
+		if err == nil {
+			platforms = inspect.PlatformsOf(m.Document().Manifests)
+		} else if images.IsUnavailable(err) { // Otherwise the manifest is gone, but its pulls are not.
+			return err
+		}
+		q.IsIndex[d] = len(platforms) > 0
+		for _, p := range platforms {
+			q.IsIndex[p.Digest] = false
+		}
+	}
+	return nil
+}
+
+func (h *Handler) pulledSince() time.Time {
+	return h.opt.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, -pulledDays)
+}
+
+// findPullers searches the trail for the pulls that the viewer may see. q selects the manifests.
+func (h *Handler) findPullers(r *route.Request, q auditsearch.PullQuery, notices *display.Notices) (pullers []auditsearch.Puller, _ auditsearch.Coverage, _ error) {
 	before, err := continuationOf(r)
 	if err != nil {
 		return nil, auditsearch.Coverage{}, err
 	}
-	q := auditsearch.PullQuery{
-		IsIndex: forms, Visible: r.Viewer.MaySeePullers, IsDetailed: r.Viewer.MayAudit(),
-		Since: h.opt.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, -pulledDays), Before: before,
-	}
+	q.Visible = r.Viewer.MaySeePullers
+	q.IsDetailed = r.Viewer.MayAudit()
+	q.Since, q.Before = h.pulledSince(), before
 	found, err := h.searchTrail(r.Context(), func() (found auditsearch.Found, err error) {
 		pullers, found, err = h.opt.AuditSearch.PulledBy(r.Context(), q)
 		return found, err

@@ -30,6 +30,8 @@ type TracedImage struct {
 	// pulls of those images may be missing.
 	Unsearched []string        `json:"unsearched,omitempty"`
 	Notices    display.Notices `json:"notices,omitempty"`
+
+	historyBegins time.Time // zero unless the tag may have forgotten images from before that time
 }
 
 // UsedPage describes where an image went, as far as the user may see. Its lists of images are
@@ -93,7 +95,8 @@ func (h *Handler) used(r *route.Request) (*route.Page, error) {
 	hasPullers := r.Viewer.MaySeePullers(repository) || slices.ContainsFunc(slices.Concat(uses.Copies, uses.Descendants), maySeePullers)
 	if h.opt.Tokens != nil && hasPullers {
 		v.Coverage = new(auditsearch.Coverage)
-		v.Pullers, *v.Coverage, err = h.findPullers(r, formsOf(image.Digest, uses.Platforms, uses.Copies, uses.Descendants), &v.Notices)
+		q := auditsearch.PullQuery{IsIndex: formsOf(image.Digest, uses.Platforms, uses.Copies, uses.Descendants)}
+		v.Pullers, *v.Coverage, err = h.findPullers(r, q, &v.Notices)
 	}
 	return v.page(r, "Uses of ", "used.html", v), err
 }
@@ -169,7 +172,10 @@ func (h *Handler) resolveTraced(ctx context.Context, v *TracedImage) error {
 		return images.ErrTagUnknown
 	}
 	if versions[0].Digest == "" {
-		v.Notices.Add("The tag %s is deleted, so this page shows its last image.", v.Tag)
+		v.Notices.Add("The tag %s is deleted. Its last image was %s.", v.Tag, display.Short(digests[0]))
+	}
+	if len(versions) > images.MaxHistory {
+		v.historyBegins = versions[len(versions)-1].Set
 	}
 	v.Digest = digests[0]
 	v.Earlier = digests[1:]
