@@ -79,15 +79,29 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (h *Handler) address(path string) string { return h.opt.Host.JoinPath(Path, path).String() }
 
 func (h *Handler) choose(w http.ResponseWriter, r *http.Request) {
-	h.send(w, r, http.StatusOK, page{Issuers: h.issuers()})
+	h.send(w, r, http.StatusOK, h.offer(requestedSignIn(r)))
 }
 
-// issuers returns the issuers with browser sign-in.
-func (h *Handler) issuers() (list []link) {
-	for _, name := range h.opt.Issuers.SignIns() {
-		list = append(list, link{name, h.address("with/" + name)})
+// offer returns the page that starts a sign-in for the same purpose as flow.
+func (h *Handler) offer(flow pending) (p page) {
+	var query string
+	if flow.Pages {
+		query = "?" + url.Values{forPages: {""}, nextPage: {flow.Next}}.Encode()
+		p.TokenAddress = h.address("")
 	}
-	return list
+	for _, name := range h.opt.Issuers.SignIns() {
+		p.Issuers = append(p.Issuers, link{name, h.address("with/"+name) + query})
+	}
+	return p
+}
+
+// requestedSignIn returns the purpose that a request names, without a Flow.
+func requestedSignIn(r *http.Request) pending {
+	flow := pending{Pages: r.URL.Query().Has(forPages)}
+	if next := r.URL.Query().Get(nextPage); len(next) <= maxNext {
+		flow.Next = next
+	}
+	return flow
 }
 
 // These are query parameters of the URL that starts a sign-in. forPages requests a session of the
@@ -129,16 +143,14 @@ func (h *Handler) start(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	name := r.PathValue("issuer")
-	address, flow, err := h.opt.Issuers.Start(r.Context(), name, h.address("callback/"+name))
+	flow := requestedSignIn(r)
+	address, started, err := h.opt.Issuers.Start(r.Context(), name, h.address("callback/"+name))
 	if err != nil {
-		h.fail(w, r, err)
+		h.fail(w, r, flow, err)
 		return
 	}
-	next := r.URL.Query().Get(nextPage)
-	if len(next) > maxNext {
-		next = ""
-	}
-	h.cookies.set(w, pending{flow, r.URL.Query().Has(forPages), next})
+	flow.Flow = started
+	h.cookies.set(w, flow)
 	http.Redirect(w, r, address, http.StatusFound)
 }
 
@@ -147,35 +159,36 @@ func (h *Handler) callback(w http.ResponseWriter, r *http.Request) {
 	flow := h.cookies.take(w, r)
 	query, name := r.URL.Query(), r.PathValue("issuer")
 	if flow.Issuer != name {
-		h.fail(w, r, fmt.Errorf("%w: the browser did not start this sign-in, or started it more than ten minutes ago", access.ErrRefused))
+		flow.Pages = true // The purpose is unknown, and nobody may get a token without asking for it.
+		h.fail(w, r, flow, fmt.Errorf("%w: the browser did not start this sign-in, or started it more than ten minutes ago", access.ErrRefused))
 		return
 	}
 	if code := query.Get("error"); code != "" {
-		h.fail(w, r, fmt.Errorf("%w: issuer %s: %.200q", access.ErrRefused, name, code+" "+query.Get("error_description")))
+		h.fail(w, r, flow, fmt.Errorf("%w: issuer %s: %.200q", access.ErrRefused, name, code+" "+query.Get("error_description")))
 		return
 	}
 	select {
 	case h.finishing <- struct{}{}:
 		defer func() { <-h.finishing }()
 	default:
-		h.fail(w, r, errors.New("too many sign-ins at once"))
+		h.fail(w, r, flow, errors.New("too many sign-ins at once"))
 		return
 	}
 	id, err := h.opt.Issuers.Finish(r.Context(), flow.Flow, h.address("callback/"+name), query.Get("code"), query.Get("state"))
 	if err != nil {
-		h.fail(w, r, err)
+		h.fail(w, r, flow, err)
 		return
 	}
 	changes, err := h.opt.Tokens.SignedIn(r.Context(), id)
 	record := access.Record{Action: access.ActionLogin, User: id.Name, Credential: id.Credential, GroupsAdded: changes.Added, GroupsRemoved: changes.Removed}
 	h.opt.Audit(r, record.WithOutcome(err))
 	if err != nil {
-		h.fail(w, r, storageError{err})
+		h.fail(w, r, flow, storageError{err})
 		return
 	}
 	id.Expires = time.Time{} // The session must not end when the issuer's short-lived ID token expires.
 	if err := h.opt.Session(w, r, id); err != nil {
-		h.fail(w, r, storageError{err})
+		h.fail(w, r, flow, storageError{err})
 		return
 	}
 	if flow.Pages {
@@ -184,12 +197,18 @@ func (h *Handler) callback(w http.ResponseWriter, r *http.Request) {
 	}
 	made, secret, err := h.opt.Tokens.Create(r.Context(), tokens.Token{For: id.User, OwnerCredential: id.Credential, SignIn: true, By: id.Name})
 	if err != nil {
-		h.fail(w, r, storageError{err})
+		h.fail(w, r, flow, storageError{err})
 		return
 	}
 	h.auditToken(r, made)
+	displaced, err := h.limitTokens(r, id.Name)
+	if err != nil {
+		h.fail(w, r, flow, storageError{err})
+		return
+	}
 	h.send(w, r, http.StatusOK, page{
 		User: id.Name, Groups: id.Groups, GroupsProblem: id.GroupsProblem,
+		Displaced: displaced, MaxTokens: tokens.MaxPersonal,
 		Secret: secret, Days: int(tokens.SignInLifetime / (24 * time.Hour)),
 	})
 }
@@ -200,14 +219,26 @@ func (h *Handler) auditToken(r *http.Request, t tokens.Token) {
 	h.opt.Audit(r, record)
 }
 
+// limitTokens revokes and audits a user's excess tokens, and returns their number.
+func (h *Handler) limitTokens(r *http.Request, user string) (int, error) {
+	revoked, err := h.opt.Tokens.LimitPersonal(r.Context(), user)
+	for _, t := range revoked {
+		record := t.Record(access.ActionTokenRevoke)
+		record.User = user
+		record.Reason = fmt.Sprintf("a sign-in keeps only the newest %d tokens", tokens.MaxPersonal)
+		h.opt.Audit(r, record)
+	}
+	return len(revoked), err
+}
+
 // storageError is a failure after the issuer has confirmed a sign-in.
 type storageError struct{ error }
 
 func (e storageError) Unwrap() error { return e.error }
 
-// fail shows an error to the user. The details go only to the log.
-func (h *Handler) fail(w http.ResponseWriter, r *http.Request, err error) {
-	p, status := page{Issuers: h.issuers()}, http.StatusForbidden
+// fail shows an error to the user, and offers to repeat the sign-in. The details go only to the log.
+func (h *Handler) fail(w http.ResponseWriter, r *http.Request, flow pending, err error) {
+	p, status := h.offer(flow), http.StatusForbidden
 	switch {
 	case errors.Is(err, oidc.ErrNoIssuer):
 		status, p.Problem = http.StatusNotFound, "Unknown issuer."
@@ -231,7 +262,7 @@ func explainRefusal(err error) string {
 	}
 	switch {
 	case errors.Is(err, tokens.ErrTooManyGroups):
-		return "Your sign-in cannot be stored, because you have too many groups. Ask an administrator to let the issuer send only the groups that the registry needs."
+		return "Your sign-in cannot be stored, because you have too many groups. Until one succeeds, your sessions and tokens have no groups. Ask an administrator to let the issuer send only the groups that the registry needs."
 	case errors.Is(err, tokens.ErrInvalid):
 		return `Your sign-in cannot be stored, because your user name is too long. Ask an administrator to choose another claim as "user" in auth.oidc.`
 	}

@@ -21,11 +21,15 @@ const contentPolicy = "default-src 'none'; style-src 'self'; script-src 'self'; 
 type page struct {
 	Issuers []link
 	Problem string
+	// TokenAddress is the page that offers a token. It is set if Issuers only start a session.
+	TokenAddress string
 
 	User, Secret  string
 	Days          int
 	Groups        []string
 	GroupsProblem string // see access.Identity
+	// Displaced is the number of tokens that were revoked, because the user had over MaxTokens.
+	Displaced, MaxTokens int
 
 	// Host and Pages are the addresses of the registry and of its web pages. Handler.send sets
 	// them.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
@@ -373,4 +374,42 @@ func TestFailedSignInSaysWhatToCorrect(t *testing.T) {
 	_, body := s.signInWith(t, valid)
 	require.Contains(t, body, `"clientsecret" in auth.oidc`)
 	require.Empty(t, s.made)
+}
+
+func TestFailedSignInIsOfferedAgainForTheSamePurpose(t *testing.T) {
+	s := newSite(t)
+	button := regexp.MustCompile(`class="button main" href="([^"]*)"`)
+	offered := func(path string, header ...string) string {
+		_, body, _ := s.get(t, s.url+path, header...)
+		return strings.TrimPrefix(html.UnescapeString(button.FindStringSubmatch(body)[1]), s.url)
+	}
+	s.issuer.Person = func() oidctest.Claims {
+		return oidctest.Claims{"sub": "1", "preferred_username": strings.Repeat("a", 1000)}
+	}
+	const pages = "/login/with/company?next=%2Fui%2Fspace&pages="
+	require.Equal(t, pages, offered(pages))
+	require.Equal(t, pages, offered(pages, "Sec-Fetch-Site", "cross-site"))
+	require.Equal(t, "/login/with/company", offered("/login/with/company"))
+	require.Contains(t, offered("/login/callback/company"), "pages", "after the cookie has expired")
+
+	s.issuer.Person = func() oidctest.Claims { return oidctest.Claims{"sub": "1", "preferred_username": "ann"} }
+	_, _, resp := s.get(t, s.url+pages)
+	require.Equal(t, "/ui/space", resp.Request.URL.Path)
+	require.Empty(t, s.made)
+}
+
+func TestDisplacedTokenIsAuditedAndAnnounced(t *testing.T) {
+	s := newSite(t)
+	_, body := s.signInWith(t, nil)
+	require.NotContains(t, body, "revoked.")
+	oldest := s.made[0].Credential
+	for range tokens.MaxPersonal - 1 {
+		_, _, err := s.tokens.Create(t.Context(), tokens.Token{For: policy.User{Name: "company:ann"}, SignIn: true})
+		require.NoError(t, err)
+	}
+	_, body = s.signInWith(t, nil)
+	require.Contains(t, body, "You can have 50 tokens, so your oldest token was revoked.")
+	require.Equal(t, access.Record{
+		Action: access.ActionTokenRevoke, User: "company:ann", For: "company:ann", Credential: oldest, Reason: "a sign-in keeps only the newest 50 tokens",
+	}, s.made[2])
 }

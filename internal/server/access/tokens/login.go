@@ -193,10 +193,13 @@ func (s *Store) read(ctx context.Context, id string) (*known, error) {
 	if err != nil {
 		return t, err
 	}
-	if !t.SignIn {
-		return t, nil
+	switch {
+	case t.SignIn:
+		err = s.addSignIn(ctx, &t.Token)
+	case len(t.For.Groups) > 0: // Only an exchanged token has its own groups.
+		err = s.narrowGroups(ctx, &t.Token, rec.Timestamp)
 	}
-	return t, s.addSignIn(ctx, &t.Token)
+	return t, err
 }
 
 // readUnlessRevoked is like read, but also consults the lists while a tombstone may be lost.

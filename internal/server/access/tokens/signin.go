@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -71,6 +72,7 @@ func (s *Store) SignedIn(ctx context.Context, person access.Identity) (changes G
 		if errors.Is(err, ErrTooManyGroups) {
 			tooMany = err
 			now.Groups = nil
+			now.GroupsProblem = "the last sign-in had too many groups to store, so the user has none; let the issuer send fewer"
 			body, err = now.encode()
 		}
 		if err != nil {
@@ -141,7 +143,7 @@ func (s *Store) WithGroups(ctx context.Context, id access.Identity) (access.Iden
 		if c.token == nil {
 			return access.Identity{}, fmt.Errorf("%w: token %s was revoked", access.ErrRefused, token)
 		}
-		if !c.token.SignIn {
+		if !c.token.SignIn && !c.token.isNarrowed {
 			return id, nil
 		}
 		groups, problem = c.token.For.Groups, c.token.groupsProblem
@@ -175,16 +177,34 @@ func (s *Store) addSignIn(ctx context.Context, t *Token) error {
 	return nil
 }
 
-// maxPersonal limits the number of personal tokens that a user can have.
-const maxPersonal = 50
-
-// limitPersonal revokes the oldest personal tokens of a user who has more than maxPersonal of them.
-func (s *Store) limitPersonal(ctx context.Context, name string) error {
-	list, err := s.records.List(ctx, tokensList)
+// narrowGroups removes the groups from an exchanged token that its owner's last sign-in lacks, if
+// that sign-in is newer than the token's record.
+func (s *Store) narrowGroups(ctx context.Context, t *Token, written format.Timestamp) error {
+	last, err := s.lastSignIn(ctx, t.For.Name)
 	if err != nil {
 		return err
 	}
-	left := maxPersonal
+	if last != nil && last.written > written {
+		t.For.Groups = without(t.For.Groups, without(t.For.Groups, last.Groups))
+		t.groupsProblem = last.GroupsProblem
+		t.isNarrowed = true
+	}
+	return nil
+}
+
+// MaxPersonal limits the number of tokens that a user can have from sign-ins.
+const MaxPersonal = 50
+
+// LimitPersonal revokes the oldest tokens of a user who has more than MaxPersonal. Even after an
+// error, it returns those that it has revoked.
+func (s *Store) LimitPersonal(ctx context.Context, name string) (revoked []Token, _ error) {
+	ctx, cancel := s.records.Detach(ctx)
+	defer cancel()
+	list, err := s.records.List(ctx, tokensList)
+	if err != nil {
+		return nil, err
+	}
+	left := MaxPersonal
 	for e := range list.ByAge() {
 		if e.Dropped() || string(e.Value) != name {
 			continue
@@ -194,8 +214,9 @@ func (s *Store) limitPersonal(ctx context.Context, name string) error {
 			continue
 		}
 		if _, err := s.remove(ctx, e.Name); err != nil {
-			return err
+			return revoked, err
 		}
+		revoked = append(revoked, Token{ID: e.Name, For: policy.User{Name: name}})
 	}
-	return nil
+	return revoked, nil
 }

@@ -30,6 +30,8 @@ type storedSignIn struct {
 	// was created by an older version of the program, and has no OwnerCredential that would
 	// identify its owner.
 	Earlier bool `json:"earlier,omitempty"`
+
+	written format.Timestamp // of the record
 }
 
 // maxGroupBytes limits the JSON of a sign-in's groups, which each page of the person reads.
@@ -65,6 +67,7 @@ func (s storedSignIn) encode() ([]byte, error) {
 }
 
 func parseSignIn(name string, rec *format.Record) (s storedSignIn, err error) {
+	s.written = rec.Timestamp
 	err = json.Unmarshal(rec.Inline, &s)
 	if err == nil && s.PackedGroups != nil {
 		groups := io.LimitReader(flate.NewReader(bytes.NewReader(s.PackedGroups)), maxGroupBytes)

@@ -50,6 +50,8 @@ type credential struct {
 	owner  access.Identity // as at the credential's creation
 	// needsSignIn is true for a personal token and for what was derived from it.
 	needsSignIn bool
+	// isExchanged is the same for an exchanged token.
+	isExchanged bool
 }
 
 type machine struct {
@@ -144,7 +146,7 @@ func (c *company) signIn(m machine, who access.Identity) {
 	c.latest[who.Name] = who
 	add := func(kind credentialKind, secret string, needsSignIn bool, err error) {
 		require.NoError(c.t, err)
-		c.credentials = append(c.credentials, credential{kind, secret, who, needsSignIn})
+		c.credentials = append(c.credentials, credential{kind, secret, who, needsSignIn, kind != webSession && !needsSignIn})
 	}
 	asBefore := who // Older versions put the groups into the session.
 	asBefore.FollowsSignIn = false
@@ -162,6 +164,7 @@ func (c *company) signIn(m machine, who access.Identity) {
 	add(bearerToken, c.bearerFor(m, password), true, nil)
 	_, exchanged, err := m.tokens.Create(ctx, Token{For: who.User, Expires: time.Now().Add(time.Hour)})
 	add(exchangedToken, exchanged, false, err)
+	add(bearerToken, c.bearerFor(m, exchanged), false, nil)
 }
 
 func (c *company) bearerFor(m machine, password string) string {
@@ -226,8 +229,9 @@ func (c *company) expected(cred credential) string {
 	switch {
 	case cred.owner.Name == "":
 		return refused
-	case cred.kind == exchangedToken:
-		return fmt.Sprint(cred.owner.Groups)
+	case cred.isExchanged:
+		isRemoved := func(group string) bool { return isRecorded && !slices.Contains(latest.Groups, group) }
+		return fmt.Sprint(slices.DeleteFunc(slices.Clone(cred.owner.Groups), isRemoved))
 	case latest.Credential == cred.owner.Credential:
 		return fmt.Sprint(latest.Groups)
 	case isRecorded, cred.needsSignIn:

@@ -59,6 +59,7 @@ type Token struct {
 
 	robot         teams.RobotID // zero unless the owner is a team's robot
 	groupsProblem string        // the access.Identity.GroupsProblem of the owner's last sign-in
+	isNarrowed    bool          // a later sign-in has limited the groups of an exchanged token
 	awaitsSignIn  bool          // the token has ended, but a sign-in would renew it; only List sets it
 }
 
@@ -241,10 +242,7 @@ func (s *Store) Create(ctx context.Context, t Token) (Token, string, error) {
 	s.cache.invalidate(id) // The cache may say that the token does not exist.
 	s.scheduleCleanup()
 	s.addGroups(ctx, &t)
-	if t.SignIn {
-		err = s.limitPersonal(ctx, t.For.Name)
-	}
-	return t, secret, err
+	return t, secret, nil
 }
 
 // addGroups gives a token the owner's stored groups and teams, if they can be read. They only

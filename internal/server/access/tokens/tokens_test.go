@@ -312,13 +312,15 @@ func TestSignIn(t *testing.T) {
 	require.ErrorIs(t, err, access.ErrRefused)
 
 	var last string
-	for range maxPersonal + 3 {
+	for range MaxPersonal + 3 {
 		_, last, err = list[0].Create(t.Context(), Token{For: ann, SignIn: true})
 		require.NoError(t, err)
 	}
+	_, err = list[0].LimitPersonal(t.Context(), ann.Name)
+	require.NoError(t, err)
 	all, err := list[1].List(t.Context())
 	require.NoError(t, err)
-	require.Len(t, all, maxPersonal, "the oldest go")
+	require.Len(t, all, MaxPersonal, "the oldest go")
 	signIn(t, list[0], access.Identity{User: ann})
 	now.advance(cacheLifetime)
 	_, err = list[1].Login(t.Context(), "", last)
