@@ -25,7 +25,7 @@ var boundedLists = map[string][]string{
 	"cache.html":                  {".Upstreams", ".Held", ".Withdrawn", ".", "."},
 	"new_token.html":              {".Warnings"},
 	"people.html":                 {".", "$groups", "$groups"}, // Only administrators add teams.
-	"team.html":                   {".Rules", ".Repositories", ".", ".", ".Tabs"},
+	"team.html":                   {".Rules", ".Repositories", ".", ".", ".Tabs", ".", ".Repositories", ".Actions"},
 	"team_members.html":           {".Issuers", "."},
 	"team_robots.html":            {".Robots", ".Warnings"},
 	"team_activity.html":          {"."},

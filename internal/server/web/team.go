@@ -59,6 +59,8 @@ type TeamPage struct {
 	// KeysOff names the keys of the configuration that would let the team manage more.
 	KeysOff  []string `json:"-"`
 	OpenedBy []string `json:"opened_by,omitempty"` // the rules that give access to users outside the team
+	// What the configuration permits named users, groups, and robots, even if they are not members.
+	GrantedBy []TeamGrant `json:"granted_by,omitempty"`
 	// ExposedBy names those of OpenedBy that the page warns of.
 	ExposedBy []string `json:"-"`
 	Public    int      `json:"-"` // the number of Repositories that need no login
@@ -181,6 +183,7 @@ func (h *Handler) teamHome(r *route.Request) (*route.Page, error) {
 	v := &TeamPage{TeamMembers: h.describeMembers(r, t, header), Repositories: []string{}}
 	v.OpenedBy = h.accessRules().RulesOpening(t.Namespace)
 	v.ExposedBy = h.accessRules().RulesExposing(t.Namespace)
+	v.GrantedBy = grantsWithin(h.accessRules(), t.Namespace, header.MayManage)
 	v.Rules = rulesWithin(h.opt.Running.Store.Rules(), t.Namespace)
 	v.OwnRetention, err = h.readRetention(r.Context(), t)
 	h.noteUnread(&v.Notices, "The team's retention rules", err)

@@ -70,6 +70,23 @@ func TestTeamPageWarnsOnlyOfRulesThatDefeatTeams(t *testing.T) {
 	}
 }
 
+func TestTeamPageListsAccessWithoutARole(t *testing.T) {
+	s := newSite(t)
+	staff := []string{"group:company:staff"}
+	s.withTeams("lea", "dev").Access.Rules = []policy.AccessRule{
+		{Name: "company", Repositories: policy.Patterns{"secret/**", "**"}, Pull: []string{"users"}, Push: staff, Delete: staff},
+		{Name: "elsewhere", Repositories: policy.Patterns{"base/**"}, Push: staff},
+	}
+	s.createTeam("teams/bank", map[string]policy.Role{"lea": policy.Lead, "dev": policy.Developer})
+	for user, clients := range map[string][]string{"lea": staff, "dev": nil} {
+		s.signIn(user)
+		var home TeamPage
+		s.view("/ui/team/bank", &home)
+		require.Equal(t, []TeamGrant{{"company", []string{"teams/bank/**"}, []policy.Action{policy.Push, policy.Delete}, clients}}, home.GrantedBy)
+		require.Contains(t, s.expect(http.StatusOK, "/ui/team/bank"), "clients without a role</a> push or delete here")
+	}
+}
+
 func TestTeamPageBeginsWithWhatNeedsAttention(t *testing.T) {
 	s := newSite(t, withRules(t, signaturetest.NewSigner(t), policy.PullRule{Name: "safe", Repositories: policy.Patterns{"**"}, Severity: scan.Critical, Enforce: true}))
 	rules := s.withTeams("lea", "dev", "guest")
