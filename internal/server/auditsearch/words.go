@@ -46,6 +46,10 @@ func parseWords(texts []string) (list words) {
 		if isLabel {
 			continue
 		}
+		// Members and rules write an issuer's group as group:ISSUER:NAME, and sign-ins omit the prefix.
+		if group, ok := strings.CutPrefix(text, "group:"); ok && strings.Contains(group, ":") {
+			text = group
+		}
 		w := word{text: text}
 		if m := digestWord.FindStringSubmatch(text); m != nil {
 			w.name, w.digest = m[1], m[2]

@@ -64,10 +64,12 @@ func (m ManagedRobots) MaxLifetime() string {
 	return policy.Days(time.Duration(m.MaxSeconds) * time.Second)
 }
 
-// Expiring returns the number of tokens that expire soon.
+// Expiring returns the number of tokens that expire soon and need a rotation, which those of an
+// issuer's users and jobs do not.
 func (a *Access) Expiring() (n int) {
 	for _, t := range a.Tokens {
-		if t.ExpiresSoon {
+		isRotated := isLocalName(t.For) || strings.HasPrefix(t.For, "robot:")
+		if t.ExpiresSoon && isRotated {
 			n++
 		}
 	}
@@ -104,6 +106,11 @@ func (h *Handler) access(r *route.Request) (*route.Page, error) {
 	v.Filter = r.Query("filter")
 	view := r.Choice("view", "", "audit", "rules", "password")
 	wantsAudit := view == "audit" || v.Search+v.Since+v.Until != ""
+	if wantsAudit {
+		if err := h.requireLogin(r, "see the audit log"); err != nil {
+			return nil, err
+		}
+	}
 	switch {
 	case r.WantsJSON() || h.opt.Tokens == nil:
 	case v.Search != strings.TrimSpace(r.Query("q")): // Keep the secret out of the address bar.

@@ -78,7 +78,7 @@ func (l *Location) resolve(images []*rootfs.FS) error {
 
 // selects reports whether a path lies in the location, and passes the filter. Each word of the
 // filter must be a part of the file's name or, if the word has a slash, of its path. A * in a
-// word matches any characters.
+// word matches any characters, and a word that begins with "*." must also match the end.
 func (l *Location) selects(name string) bool {
 	if !strings.HasPrefix(name, l.directory) || (l.isFile && name != l.name) {
 		return false
@@ -89,13 +89,24 @@ func (l *Location) selects(name string) bool {
 			text = name[strings.LastIndexByte(name, '/')+1:]
 		}
 		text = strings.ToLower(text)
-		for part := range strings.SplitSeq(word, "*") {
-			_, after, isFound := strings.Cut(text, part)
-			if !isFound {
-				return false
-			}
-			text = after
+		if ending := word[strings.LastIndexByte(word, '*')+1:]; strings.HasPrefix(word, "*.") && !strings.HasSuffix(text, ending) {
+			return false
 		}
+		if !containsPattern(text, word) {
+			return false
+		}
+	}
+	return true
+}
+
+// containsPattern is like strings.Contains, but a * in the pattern matches any characters.
+func containsPattern(text, pattern string) bool {
+	for part := range strings.SplitSeq(pattern, "*") {
+		_, after, isFound := strings.Cut(text, part)
+		if !isFound {
+			return false
+		}
+		text = after
 	}
 	return true
 }
@@ -120,6 +131,13 @@ func (l *Location) PathLink(name string) string {
 	query := maps.Clone(l.query)
 	query.Set("path", name)
 	query.Del("q")
+	return pageQuery(query, 1)
+}
+
+// FilterAllLink returns the address of the same page and filter for the root directory.
+func (l *Location) FilterAllLink() string {
+	query := maps.Clone(l.query)
+	query.Del("path")
 	return pageQuery(query, 1)
 }
 

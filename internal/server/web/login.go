@@ -69,7 +69,7 @@ func (h *Handler) loginPage(r *route.Request) (*route.Page, error) {
 
 func (h *Handler) login(r *route.Request) (*route.Page, error) {
 	v := &Login{Next: r.PostForm.Get("next")}
-	name := r.PostForm.Get("name")
+	name := strings.TrimSpace(r.PostForm.Get("name")) // The keyboard of a phone appends a space.
 	v.Providers = h.providers(r, v.Next)
 	if err := h.opt.Sessions.Login(r.Writer, r.Request, name, r.PostForm.Get("password")); err != nil {
 		if r.WantsJSON() {

@@ -131,7 +131,7 @@ func (h *Handler) repositories(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
-		lacksWord := slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(name, word) })
+		lacksWord := slices.ContainsFunc(words, func(word string) bool { return !containsPattern(name, word) })
 		return !strings.HasPrefix(name, v.Namespace) || lacksWord || !r.Viewer.MayPull(name)
 	})
 	v.Namespaces = namespaces(names, v.Namespace)

@@ -177,14 +177,21 @@ for (const button of /** @type {NodeListOf<HTMLButtonElement>} */ (document.quer
   });
 }
 
-if (document.querySelector("[data-reload=wait]")) {
-  // Ask the server to wait for the missing part, because a plain reload would start the work again.
-  setTimeout(() => {
+if (document.querySelector("[data-reload]")) { // The server is still loading data.
+  const waits = document.querySelector("[data-reload=wait]") !== null;
+  const timer = setTimeout(() => {
+    if (!waits) {
+      location.reload();
+      return;
+    }
+    // Ask the server to wait for the missing part, because a plain reload would start the work again.
     const url = new URL(location.href); // typing in the search form may have changed it
     url.searchParams.set("wait", "1");
     location.replace(url);
   }, 2000);
-} else if (document.querySelector("[data-reload]")) setTimeout(() => location.reload(), 2000); // the server is still loading data
+  // The reload would cancel a click whose page has not arrived yet.
+  addEventListener("beforeunload", () => clearTimeout(timer));
+}
 
 document.addEventListener("keydown", (event) => {
   const search = /** @type {HTMLInputElement | null} */ (document.querySelector("main input[type=search]") ?? document.querySelector("input[type=search]"));
