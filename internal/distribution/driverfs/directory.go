@@ -98,80 +98,6 @@ func (fs *FS) appendLog(ctx context.Context, dir string, ts format.Timestamp, en
 	return fs.groups.AppendLog(ctx, format.DirKey(dir), format.FlagsDirLog, ts, b)
 }
 
-// link adds the name of p to its directory's journal. If necessary, it first links that directory
-// and its ancestors in the same way. The caller must write the file's record only after link has
-// returned, so that no record is ever unlisted.
-//
-// To detect a concurrent deletion of the directory, link appends its entry and then reads the
-// journal. The deletion likewise appends its FENCE entry and then reads the journal. Every append
-// and read involves a majority, so at least one of the two sees the other's entry.
-func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, ts format.Timestamp) error {
-	name := path.Base(p)
-	if err := format.CheckName(name); err != nil {
-		return err
-	}
-	d := fs.dir(path.Dir(p))
-	if !d.WasRead() {
-		if err := d.Refresh(ctx); err != nil {
-			return err
-		}
-	}
-	// Before appending anything, refuse to create a file where a directory exists, or a directory
-	// where a file exists. Appending a file's LINK entry over a directory would briefly hide the
-	// content of the directory.
-	if d.hasOtherKind(name, kind) {
-		if err := d.Refresh(ctx); err != nil {
-			return err
-		}
-		if d.hasOtherKind(name, kind) {
-			return wrongKind(p, kind)
-		}
-	}
-	entry := format.LogEntry{Type: format.EntryLink, Timestamp: ts, Kind: kind, Size: uint64(size), Name: name}
-	for {
-		entries := []format.LogEntry{entry}
-		linksParent := !d.isLinked()
-		if linksParent {
-			if err := fs.link(ctx, d.path, format.KindDir, 0, ts); err != nil {
-				return err
-			}
-			entries = []format.LogEntry{format.UpEntry(d.path, ts), entry}
-		}
-		if err := fs.appendLog(ctx, d.path, ts, entries...); err != nil {
-			return err
-		}
-		if err := d.Refresh(ctx); err != nil {
-			return err
-		}
-		fence, _, _ := d.marks()
-		if err := fs.precede(fence, ts, d.path); err != nil {
-			return err
-		}
-		if linksParent || d.isLinked() {
-			break
-		}
-		// A concurrent deletion has appended a FENCE entry, and may remove the directory from its
-		// parent. Repeat the loop to add the directory to its parent again.
-	}
-	now, visible, _ := d.lookup(name)
-	if now.Timestamp > ts && (kind != format.KindDir || now.Kind != format.KindDir || !visible) {
-		// Another writer has added a newer entry for the name, but might never write its record.
-		// The listing would then describe that writer's file while the record holds ours. Make the
-		// caller retry with a newer timestamp.
-		return fs.precede(now.Timestamp, ts, p)
-	}
-	if now.Timestamp != ts || now.PrevKind == 0 || (now.PrevKind == format.KindDir) == (kind == format.KindDir) {
-		return nil
-	}
-	// The new entry has replaced a directory with a file, or a file with a directory. Restore the
-	// previous entry, and fail.
-	back := format.LogEntry{Type: format.EntryLink, Timestamp: fs.clock.Next(), Kind: now.PrevKind, Size: now.PrevSize, Name: name}
-	if err := fs.appendLog(ctx, d.path, back.Timestamp, back); err != nil {
-		return err
-	}
-	return wrongKind(p, kind)
-}
-
 // relist appends a LINK entry for rec to the journal of its directory. The LINK normally gets the
 // timestamp of rec.
 //
@@ -180,30 +106,6 @@ func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, 
 func (fs *FS) relist(ctx context.Context, rec *format.Record, entry format.Timestamp) error {
 	ts := max(rec.Timestamp, entry+1) // add 1, because the existing entry may be an UNLINK, which would win a tie
 	return fs.appendLog(ctx, path.Dir(rec.Name), ts, format.LogEntry{Type: format.EntryLink, Timestamp: ts, Kind: rec.Kind(), Size: uint64(rec.Size()), Name: path.Base(rec.Name)})
-}
-
-// linkDir adds a directory to its parent's journal.
-func (fs *FS) linkDir(ctx context.Context, p string) error {
-	return fs.store.Retry(ctx, "link", p, func(ts format.Timestamp) error {
-		if err := fs.link(ctx, p, format.KindDir, 0, ts); err != nil {
-			return err
-		}
-		return fs.appendLog(ctx, p, ts, format.UpEntry(p, ts))
-	})
-}
-
-// hasOtherKind reports whether the name is already listed with a conflicting kind: as a directory
-// when the caller wants a file, or the other way around.
-func (d directory) hasOtherKind(name string, kind format.Kind) bool {
-	e, visible, _ := d.lookup(name)
-	return visible && (e.Kind == format.KindDir) != (kind == format.KindDir)
-}
-
-func wrongKind(p string, wanted format.Kind) error {
-	if wanted == format.KindDir {
-		return pathError("create", p, ErrNotDir)
-	}
-	return pathError("create", p, ErrIsDir)
 }
 
 // unlink removes p from its directory by appending an UNLINK entry with the timestamp ts. If p has

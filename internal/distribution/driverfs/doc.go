@@ -23,6 +23,10 @@
 // would then delete the blobs that it references. A writer that finds a newer entry for its name
 // retries.
 //
+// Each ancestor without an UP entry is linked in the same way. The levels need no order among
+// themselves, so a write takes three round trips at any depth: the appends, the reads, and the
+// record. Only an UP entry must wait until the levels above it have been read.
+//
 // # Damaged journals
 //
 // If too many replicas of a journal have invalid bytes, any entry may be lost, and those bytes are
@@ -45,7 +49,7 @@
 // The deleter appends FENCE and then reads the journal; the creator appends LINK and then reads the
 // journal. Both write to a majority and read from a majority, so at least one sees the other's
 // entry. A creator whose LINK is not newer than the FENCE retries. A creator with a newer LINK
-// links the directory in its parent again, and records that with an UP entry.
+// links the directory in its parent again.
 //
 // The deleter writes tombstones for the files that are older than its FENCE, and then appends
 // CLEAR, which hides their names. FENCE itself hides nothing, so a crash before CLEAR leaves no

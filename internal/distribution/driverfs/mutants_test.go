@@ -237,20 +237,20 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		first uint64 // a seed that finds it; the next ones are tried if it no longer does
 		plant func(*mutant) kv.Store
 	}{
-		{"the record is written before its link", 276, func(m *mutant) kv.Store { return recordBeforeLink{m} }},
+		{"the record is written before its link", 305, func(m *mutant) kv.Store { return recordBeforeLink{m} }},
 		{"a deletion that begins is not seen", 8, func(m *mutant) kv.Store { return noFence{m} }},
 		{"a deletion that ended is not seen", 39, func(m *mutant) kv.Store { return noClear{m} }},
 		{"one group is read", 20, func(m *mutant) kv.Store { return oneGroupRead{m} }},
 		{"one group is written before the acknowledgement", 5, func(m *mutant) kv.Store { return oneGroupWritten{m} }},
 		{"a move deletes the content", 15, func(m *mutant) kv.Store { return moveDeletes{m} }},
-		{"unlink takes a fresh timestamp", 189, func(m *mutant) kv.Store { return freshUnlink{m} }},
+		{"unlink takes a fresh timestamp", 233, func(m *mutant) kv.Store { return freshUnlink{m} }},
 		{"a minority's version is not repaired forward", 177, func(m *mutant) kv.Store { return noRepair{m} }},
 		{"the trash does not ask the owners", 1276, func(m *mutant) kv.Store { return noOwners{m} }},
-		{"a deleted record is removed", 73, func(m *mutant) kv.Store { return noTombstones{m} }},
-		{"the last request wins, not the newest version", 1359, func(m *mutant) kv.Store { return lastRequestWins{m} }},
-		{"an upload goes on over its tombstone", 8040, func(m *mutant) kv.Store { return freshUpdate{m, true} }},
+		{"a deleted record is removed", 89, func(m *mutant) kv.Store { return noTombstones{m} }},
+		{"the last request wins, not the newest version", 1712, func(m *mutant) kv.Store { return lastRequestWins{m} }},
+		{"an upload goes on over its tombstone", 12457, func(m *mutant) kv.Store { return freshUpdate{m, true} }},
 		{"a renewal that reached only a minority hides a write", 1868, func(m *mutant) kv.Store { return freshUpdate{m, false} }},
-		{"a compaction drops concurrent appends", 6252, func(m *mutant) kv.Store { return blindCompaction{m} }},
+		{"a compaction drops concurrent appends", 9460, func(m *mutant) kv.Store { return blindCompaction{m} }},
 	}
 	if testing.Short() {
 		bugs = bugs[1:5]

@@ -39,14 +39,15 @@ func (fs *FS) putLarge(ctx context.Context, p string, data []byte) error {
 // new record is newer than the existing record. Content that only the replaced record used goes to
 // the trash.
 func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
-	kind := format.KindFile
-	if rec.State == format.StateOpen {
-		kind = format.KindOpen
-	}
-	if err := fs.link(ctx, rec.Name, kind, rec.Size(), rec.Timestamp); err != nil {
+	c, err := fs.appendLinks(ctx, rec.Name, rec.Kind(), rec.Size(), rec.Timestamp)
+	if err != nil {
 		return err
 	}
-	old, err := fs.groups.ReadRecord(ctx, rec.Name)
+	var old *format.Record
+	err = together(func() error { return c.verify(ctx) }, func() (err error) {
+		old, err = fs.groups.ReadRecord(ctx, rec.Name)
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -63,7 +64,8 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 			return err
 		}
 	}
-	if err := fs.groups.WriteRecord(ctx, rec); err != nil {
+	err = together(append(c.upWrites(ctx), func() error { return fs.groups.WriteRecord(ctx, rec) })...)
+	if err != nil {
 		return err
 	}
 	if rec.Content.Empty() {
