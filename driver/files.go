@@ -75,11 +75,11 @@ func (d *fileDriver) GetContent(ctx context.Context, p string) ([]byte, error) {
 	return b, distributionError(p, err)
 }
 
-func (d *fileDriver) PutContent(ctx context.Context, p string, content []byte) error {
+func (d *fileDriver) PutContent(request context.Context, p string, content []byte) error {
 	// When a client disconnects, the registry still stores the state of the upload, using the
 	// canceled context of the request. Ignore the cancellation, because the registry would discard
 	// the upload if this write failed.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), putTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(request), putTimeout)
 	defer cancel()
 	leave, err := d.begin(ctx, p)
 	if err != nil {
@@ -87,6 +87,9 @@ func (d *fileDriver) PutContent(ctx context.Context, p string, content []byte) e
 	}
 	defer leave()
 	if u, ok := distpath.ParseUpload(p); ok {
+		if u.Rest == distpath.StartedAt {
+			return distributionError(p, d.startUpload(request, u.Session, content))
+		}
 		return distributionError(p, d.putUploadFile(ctx, p, u, content))
 	}
 	return distributionError(p, d.fs.Put(ctx, p, content))

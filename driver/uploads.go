@@ -69,11 +69,19 @@ func (d *fileDriver) uploadFile(ctx context.Context, path string, u distpath.Upl
 	return nil, info, notFound(path)
 }
 
+// startUpload stores the start time of an upload, and remembers the upload until ctx ends.
+func (d *fileDriver) startUpload(ctx context.Context, session string, startedAt []byte) error {
+	d.uploads.forget(ctx, session)
+	upload, err := d.fs.WithAttrs(ctx, session, map[string][]byte{distpath.StartedAt: nonNil(startedAt)}, true)
+	if err == nil {
+		d.uploads.put(ctx, session, upload)
+	}
+	return err
+}
+
+// putUploadFile writes any file of an upload except its start time.
 func (d *fileDriver) putUploadFile(ctx context.Context, path string, u distpath.Upload, content []byte) error {
 	switch alg, offset, ok := u.HashState(); {
-	case u.Rest == distpath.StartedAt:
-		d.uploads.forget(ctx, u.Session)
-		return d.fs.SetAttrs(ctx, u.Session, map[string][]byte{distpath.StartedAt: nonNil(content)}, true)
 	case u.Rest == distpath.Data:
 		return d.putUploadData(ctx, u, content)
 	case !ok:

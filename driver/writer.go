@@ -68,7 +68,11 @@ func (d *fileDriver) uploadWriter(ctx context.Context, p string, u distpath.Uplo
 		}
 		return upload.Resume(ctx), nil
 	}
+	started, _ := d.uploads.get(ctx, u.Session)
 	d.uploads.forget(ctx, u.Session)
+	if started != nil && started.Info().Open && started.Info().Size == 0 {
+		return started.Resume(ctx), nil // This request has just stored the start time.
+	}
 	if isVerifiedCopy(p) {
 		if err := d.startCopy(ctx, u); err != nil {
 			return nil, err

@@ -94,31 +94,3 @@ func (fs *FS) precede(read, ts format.Timestamp, what string) error {
 	}
 	return cmp.Or(fs.groups.Observe(read, what), kv.ErrStale)
 }
-
-// SetAttrs sets attributes, which are small named values, on a file. A nil value removes the
-// attribute. If the file does not exist, SetAttrs creates an empty, unfinished file if mayCreate is
-// set, and otherwise fails with ErrNotExist.
-func (fs *FS) SetAttrs(ctx context.Context, p string, attrs map[string][]byte, mayCreate bool) error {
-	ctx, cancel := fs.store.Detach(ctx)
-	defer cancel()
-	return fs.store.Retry(ctx, "set attributes of", p, func(ts format.Timestamp) error {
-		rec, err := fs.groups.ReadRecord(ctx, p)
-		if err != nil {
-			return err
-		}
-		if rec.Exists() && !rec.Unknown() {
-			if !rec.SetAttrs(attrs) {
-				return nil
-			}
-			// Use the smallest timestamp increment, so that any concurrent deletion wins.
-			rec.Timestamp = rec.Timestamp.Next()
-			return fs.groups.WriteRecord(ctx, rec)
-		}
-		if !mayCreate {
-			return ErrNotExist
-		}
-		rec = &format.Record{State: format.StateOpen, Timestamp: ts, Mtime: ts, Name: p}
-		rec.SetAttrs(attrs)
-		return fs.writeListed(ctx, rec)
-	})
-}
