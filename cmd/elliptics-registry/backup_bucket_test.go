@@ -109,7 +109,7 @@ func TestRestoreFromBucket(t *testing.T) {
 	require.Contains(t, referrers, signature.Digest)
 	require.Contains(t, site.Run(0, "history shop/app:1.0"), first.Digest.Encoded()[:12])
 	require.Contains(t, site.Run(0, "token list"), "robot:ci")
-	require.ErrorContains(t, restored.CheckWriter(t.Context(), "hq/web", "anna"), "hq/web follows web")
+	require.ErrorContains(t, imagestest.AsAdmin(restored, "anna").CheckWritable(t.Context(), "hq/web"), "hq/web follows web")
 
 	// The original becomes read-only, and can take the bucket back.
 	require.Contains(t, old.Run(cli.StatusIncomplete, "bucket sync"), "another one has claimed its bucket")

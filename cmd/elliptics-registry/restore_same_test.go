@@ -30,6 +30,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
@@ -297,7 +298,7 @@ func (h *randomHistory) reportRunning(r *rand.Rand) {
 func (h *randomHistory) purgeDeletedRunningImages() {
 	ctx := h.T.Context()
 	for _, repository := range sameRepositories {
-		isProtected, err := running.Protected(ctx, h.Store, repository)
+		isProtected, err := h.Store.Gate(permit.Actor{Way: permit.Retention}).Spared(ctx, repository)
 		require.NoError(h.T, err)
 		for _, image := range h.pushed[repository] {
 			until, err := h.Store.RestorableUntil(ctx, repository, image.Digest)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
@@ -90,7 +91,7 @@ func TestPinOfEarlierVersion(t *testing.T) {
 
 	store, closeStore := openArchivedStore(t, dir)
 	store.DB().Options().Now = func() time.Time { return want.Archived.Add(70 * time.Minute) }
-	err := store.DeleteManifest(t.Context(), "library/pinned", want.Pinned, "anna")
+	err := imagestest.DeleteManifest(t.Context(), store, "library/pinned", want.Pinned, "anna")
 	closeStore()
 	require.NoError(t, err)
 	require.NotContains(t, clitest.RunIn(t, dir, "ls", "library/pinned", "--json").Out, want.Pinned.String())

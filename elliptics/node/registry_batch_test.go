@@ -55,7 +55,7 @@ var batchOperations = map[string]batchOperation{
 	"undelete": {
 		prepare: func(t *testing.T, s *images.Store) {
 			fillRepository(t, s, "app")
-			require.NoError(t, errorOf(s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "app"})))
+			require.NoError(t, errorOf(imagestest.AsAdmin(s, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "app"})))
 		},
 		run: func(ctx context.Context, s *images.Store, _ func(api.Event)) error {
 			return errorOf(s.Undelete(ctx, images.Undelete{Repository: "app"}))

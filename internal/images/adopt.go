@@ -10,6 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -137,7 +138,7 @@ func (s *Store) AdoptManifest(ctx context.Context, repository string, d digest.D
 		}
 	}
 	p := &put{
-		PutManifest: PutManifest{Content: content, Digest: d}, store: s, repository: repository, doc: doc, key: key,
+		PutManifest: PutManifest{Content: content, Digest: d, Way: permit.Conversion}, store: s, repository: repository, doc: doc, key: key,
 		content: old.Content, inline: old.Inline, adoptedAt: originalPush.Time(),
 	}
 	_, err = p.run(ctx)

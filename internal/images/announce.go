@@ -11,7 +11,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // announceBatch is how many of a manifest's layers or children a push handles at a time. The push
@@ -136,7 +135,7 @@ func (p *put) check(ctx context.Context, references []db.Reference, announced bo
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := p.checkOwner(ctx, records[1]); err != nil {
+	if err := p.gate().checkOwnerForPush(ctx, p.repository, records[1]); err != nil {
 		return nil, nil, err
 	}
 	old, records = records[0], records[2:]
@@ -225,26 +224,6 @@ func (p *put) readForCheck(ctx context.Context, names []string) ([]*format.Recor
 		records[i] = rec
 		return err
 	})
-}
-
-// checkOwner refuses a client's push to a followed repository, which only its follower may write
-// to. An undelete is exempt. rec is the record that names the repository's source (see Owner). The
-// caller reads rec together with its other records, so that this check costs no round trip.
-func (p *put) checkOwner(ctx context.Context, rec *format.Record) error {
-	if rec.Unknown() && p.fromClient() {
-		return fmt.Errorf(`cannot tell whether %s is followed: %w; run "repair"`, p.repository, kv.ErrCorrupt)
-	}
-	o, err := parseOwner(rec)
-	if err != nil {
-		return err
-	}
-	if err := p.store.RequireTeamRules(ctx, p.repository, o.Followed()); err != nil {
-		return err
-	}
-	if p.restore != nil {
-		return nil
-	}
-	return o.check(p.repository, p.By)
 }
 
 // findChild reports whether a child of an index exists. rec is the child's manifest record. If
@@ -343,7 +322,7 @@ func (p *put) checkComplete(ctx context.Context, child db.Reference, rec *format
 // size in that object's record, rec. Clients that verify sizes could not pull such an image. A
 // stated size of 0 means that the size is unknown, and is accepted.
 func (p *put) checkSize(r db.Reference, rec *format.Record) error {
-	isValidated := p.fromClient() && !p.store.opt.Validation.Disabled
+	isValidated := p.isOriginal() && !p.store.opt.Validation.Disabled
 	if !isValidated || r.Size == 0 || r.Size == rec.Size() {
 		return nil
 	}

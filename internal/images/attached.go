@@ -68,12 +68,13 @@ func AttachedTo(tag string) digest.Digest {
 // GoesWithImage reports whether a tag that points to the manifest d is its mutable digest tag. Such
 // a tag does not prevent the deletion of the image with its last other tag.
 func (s *Store) GoesWithImage(repository, tag string, d digest.Digest) bool {
-	return tag == DigestTag(d) && s.db.CheckDeletable(repository, tag) == nil
+	return tag == DigestTag(d) && !s.Immutable(repository, tag)
 }
 
-// UntagAttached deletes the attached tags of the deleted manifest d. rec is the manifest's record,
-// and tags is the repository's tag list. The caller must have read both after the deletion.
-func (s *Store) UntagAttached(ctx context.Context, repository string, d digest.Digest, rec *format.Record, tags *store.List, actor string) error {
+// untagAllAttached deletes the attached tags of the deleted manifest d. rec is the manifest's
+// record, and tags is the repository's tag list. The caller must have read both after the
+// deletion.
+func (s *Store) untagAllAttached(ctx context.Context, repository string, d digest.Digest, rec *format.Record, tags *store.List, actor string) error {
 	for _, name := range AttachedTags(d) {
 		if !tags.Has(name) {
 			continue
@@ -126,5 +127,5 @@ func (s *Store) untagAttached(ctx context.Context, repository, tag string, d dig
 		return err
 	}
 	change := db.TagChange{By: actor, With: d, Version: db.DeletedVersion(rec).Step(0)}
-	return s.Untag(ctx, repository, t, change, t.Record.Timestamp.Step(db.StepDeleted))
+	return s.untag(ctx, repository, t, change, t.Record.Timestamp.Step(db.StepDeleted))
 }

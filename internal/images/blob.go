@@ -13,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -323,7 +324,7 @@ func (s *Store) DeleteBlob(ctx context.Context, repository string, d digest.Dige
 	if err := CheckDigest(d); err != nil {
 		return err
 	}
-	if err := s.CheckWriter(ctx, repository, ""); err != nil {
+	if err := s.Gate(permit.Actor{Way: permit.Client}).CheckWritable(ctx, repository); err != nil {
 		return err
 	}
 	ctx, cancel := s.db.DetachFreeing(ctx)

@@ -108,15 +108,9 @@ func (s *Store) TagList(ctx context.Context, repository string) ([]TagEntry, err
 	return list, nil
 }
 
-// ManifestBackrefs returns the manifests of a repository that refer to the blob or manifest d,
-// according to d's back-references, newest first. These manifests need not exist: they may have
-// been deleted, or their push may have failed.
-func (s *Store) ManifestBackrefs(ctx context.Context, repository string, d digest.Digest) (manifests []digest.Digest, err error) {
-	users, err := s.db.Users(ctx, db.Majority, db.Object{Repository: repository, Digest: d})
-	for _, name := range users.Names(db.ManifestUser) {
-		manifests = append(manifests, digest.Digest(name))
-	}
-	return manifests, err
+// ManifestBackrefs returns the manifests that refer to d; see db.DB.ManifestBackrefs.
+func (s *Store) ManifestBackrefs(ctx context.Context, repository string, d digest.Digest) ([]digest.Digest, error) {
+	return s.db.ManifestBackrefs(ctx, repository, d)
 }
 
 // Listed returns a function that reports whether the catalog has a repository. A deleted repository

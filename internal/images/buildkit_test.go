@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
@@ -90,7 +91,7 @@ func TestPartsOfABuildUnderAnImmutableTag(t *testing.T) {
 		require.ErrorContains(t, putTagged(t, s, attestation, tag), "cannot be set to a BuildKit attestation")
 		require.NoError(t, putTagged(t, s, build, tag), "the tag has stayed free")
 		require.NoError(t, putTagged(t, s, attestation, images.DigestTag(platform.Digest)+".att"))
-		_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: attestation.Content, Tags: []string{tag + "-copy"}, Imported: true})
+		_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: attestation.Content, Tags: []string{tag + "-copy"}, Imported: true, Way: permit.FileImport})
 		require.NoError(t, err, "imports and followers copy what their source has")
 	}
 

@@ -80,6 +80,7 @@ func TestCosts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &meter{MemStore: imagestest.NewMemStore(1)}
 		s := imagestest.NewStore(t, m, db.Options{})
+		require.NoError(t, s.ReadDenylist(t.Context())) // A server reads it in the background.
 		ctx := t.Context()
 		atMost := func(what string, limit cost, f func()) {
 			t.Helper()
@@ -166,6 +167,7 @@ func TestCostsOfPushes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &meter{MemStore: imagestest.NewMemStore(1)}
 		s := imagestest.NewStore(t, m, db.Options{})
+		require.NoError(t, s.ReadDenylist(t.Context())) // A server reads it in the background.
 		count := func(what string, limit cost, f func()) {
 			t.Helper()
 			got := m.of(f)

@@ -115,7 +115,7 @@ func TestRemovalOfRepositoryTakesUnlistedIndexes(t *testing.T) {
 	a.Mu.Unlock()
 
 	for _, isDryRun := range []bool{true, false} {
-		removed, err := a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r", DryRun: isDryRun})
+		removed, err := imagestest.AsAdmin(a, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r", DryRun: isDryRun})
 		require.NoError(t, err)
 		require.Equal(t, len(manifests), removed.Manifests)
 	}

@@ -1,6 +1,7 @@
 package images
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,43 +17,43 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// DeleteManifest deletes a manifest and every tag that points to it. It fails with *InUseError if
-// an index refers to the manifest, if such an index is being pushed, or if a push of the manifest
-// does not end in time. It fails with ErrManifestUnknown if the manifest does not exist. The actor
-// is "" if the user is unknown.
+// Delete deletes the manifest and every tag that points to it. It fails with *InUseError if an
+// index refers to the manifest, if such an index is being pushed, or if a push of the manifest does
+// not end in time. It fails with ErrManifestUnknown if the manifest does not exist, and with
+// *PolicyError if a tag is immutable.
 //
 // An interrupted deletion has no effect unless it has already deleted a tag, in which case garbage
 // collection completes it.
-func (s *Store) DeleteManifest(ctx context.Context, repository string, d digest.Digest, actor string) error {
-	if err := CheckDigest(d); err != nil {
-		return err
-	}
-	if err := s.CheckWriter(ctx, repository, actor); err != nil {
-		return err
-	}
-	return s.deleteManifestWith(ctx, repository, d, actor, usePins, s.checkDeletable(repository))
+func (p *ManifestPermit) Delete(ctx context.Context) error {
+	return p.deleteCurrent(ctx, usePins, AnyTag)
 }
 
-// DeleteManifestForPurge is like DeleteManifest, but also works in a repository that follows
-// another registry, and goes on if a push of the manifest does not end in time. It reports whether
-// that was the case, because a push that is still running may then store the manifest again.
-func (s *Store) DeleteManifestForPurge(ctx context.Context, repository string, d digest.Digest, actor string) (wasPinned bool, err error) {
-	err = s.deleteManifestWith(ctx, repository, d, actor, usePins, s.checkDeletable(repository))
+// DeleteDespitePushes is like Delete, but goes on if a push of the manifest does not end in time.
+// It reports whether that was the case, because such a push may store the manifest again.
+func (p *ManifestPermit) DeleteDespitePushes(ctx context.Context) (wasPinned bool, err error) {
+	err = p.Delete(ctx)
 	if used, ok := errors.AsType[*InUseError](err); !ok || used.User != UnfinishedPush {
 		return false, err
 	}
-	return true, s.deleteManifestWith(ctx, repository, d, actor, ignorePins, s.checkDeletable(repository))
+	return true, p.deleteCurrent(ctx, ignorePins, AnyTag)
 }
 
-// checkDeletable returns a checkTag function that refuses only immutable tags.
-func (s *Store) checkDeletable(repository string) func(tag string) error {
-	return func(tag string) error { return s.db.CheckDeletable(repository, tag) }
+// AnyTag is the checkTag function of a deletion that no tag prevents, unless it is immutable.
+func AnyTag(string) error { return nil }
+
+// CheckTags tells in advance whether the deletion would refuse one of the manifest's tags.
+func (p *ManifestPermit) CheckTags(ctx context.Context, tags ...string) error {
+	for _, tag := range tags {
+		if err := p.gate.checkDeletable(ctx, p.manifest.Repository, tag, p.manifest.Digest); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// deleteManifestWith deletes a manifest. The caller must have checked that the digest is valid and
-// that the actor may change the repository. checkTag is called for each tag that points to the
-// manifest, and returns an error to prevent the deletion.
-func (s *Store) deleteManifestWith(ctx context.Context, repository string, d digest.Digest, actor string, pins pinMode, checkTag func(tag string) error) error {
+// deleteCurrent is like DeleteUnless for whichever version of the manifest is current.
+func (p *ManifestPermit) deleteCurrent(ctx context.Context, pins pinMode, checkTag func(tag string) error) error {
+	s, repository, d := p.gate.store, p.manifest.Repository, p.manifest.Digest
 	client := ctx
 	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()
@@ -62,7 +63,7 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 			return err
 		}
 		if db.Restorable(rec) {
-			if err := s.unlistIfListed(ctx, repository, d, rec, actor); err != nil {
+			if err := s.unlistIfListed(ctx, repository, d, rec, p.gate.actor.Name); err != nil {
 				return err
 			}
 		}
@@ -81,35 +82,28 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 			return context.Cause(client)
 		}
 		return s.records.ShareSync(ctx, func(ctx context.Context) error {
-			return s.markAndDelete(ctx, db.Object{Repository: repository, Digest: d}, rec, actor, pins, checkTag)
+			return p.markAndDelete(ctx, rec, pins, checkTag)
 		})
 	})
-}
-
-// DeleteVersion deletes a manifest with its tags, provided that rec is still the manifest's current
-// version. It fails with *PolicyError if a tag is immutable, and with db.ErrConflict if the
-// manifest was pushed again.
-func (s *Store) DeleteVersion(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
-	return s.DeleteUnless(ctx, repository, d, rec, actor, s.checkDeletable(repository))
 }
 
 // DeleteUntagged deletes the version rec of an untagged manifest. It fails with *InUseError if a
 // tag has been pointed at the manifest in the meantime, and with db.ErrConflict if the manifest was
 // pushed again.
-func (s *Store) DeleteUntagged(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
-	return s.DeleteUnless(ctx, repository, d, rec, actor, func(tag string) error {
-		if s.GoesWithImage(repository, tag, d) {
+func (p *ManifestPermit) DeleteUntagged(ctx context.Context, rec *format.Record) error {
+	return p.DeleteUnless(ctx, rec, func(tag string) error {
+		if p.gate.store.GoesWithImage(p.manifest.Repository, tag, p.manifest.Digest) {
 			return nil
 		}
-		return &InUseError{Digest: d, User: tag}
+		return &InUseError{Digest: p.manifest.Digest, User: tag}
 	})
 }
 
 // DeleteIfUntagged is like DeleteUntagged, but reads the manifest's version itself, and works on a
 // full disk. After that read, it calls confirm, which can veto the deletion. It reports whether it
 // has deleted the manifest.
-func (s *Store) DeleteIfUntagged(ctx context.Context, repository string, d digest.Digest, actor string, confirm func() (bool, error)) (bool, error) {
-	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
+func (p *ManifestPermit) DeleteIfUntagged(ctx context.Context, confirm func() (bool, error)) (bool, error) {
+	rec, err := p.gate.store.records.Read(ctx, db.ManifestKey(p.manifest.Repository, p.manifest.Digest))
 	if err != nil {
 		return false, err
 	}
@@ -123,12 +117,17 @@ func (s *Store) DeleteIfUntagged(ctx context.Context, repository string, d diges
 	if !confirmed {
 		return false, nil
 	}
-	err = s.DeleteUntagged(kv.UseReserve(ctx), repository, d, rec, actor)
+	err = p.DeleteUntagged(kv.UseReserve(ctx), rec)
 	return err == nil, err
 }
 
-// DeleteUnless deletes the version rec of a manifest with its tags, unless checkTag returns an
-// error for a tag that points to the manifest. It fails with db.ErrConflict if the manifest was
+// Undo restores the deleted manifest with its tags, unless a push has already done so.
+func (p *ManifestPermit) Undo(ctx context.Context) error {
+	return p.gate.undo(ctx, ImageRef{Repository: p.manifest.Repository, Digest: p.manifest.Digest})
+}
+
+// DeleteUnless deletes the version rec of the manifest with its tags, unless one of them is
+// immutable, or checkTag returns an error for it. It fails with db.ErrConflict if the manifest was
 // pushed again, because the tags may belong to that push.
 //
 // A concurrent push is safe. DeleteUnless pins the manifest, marks it as being deleted, and then
@@ -142,16 +141,18 @@ func (s *Store) DeleteIfUntagged(ctx context.Context, repository string, d diges
 // mark is not cleared, because a concurrent deletion may rely on it.
 //
 // Canceling ctx does not interrupt the deletion, which would leave its pin behind.
-func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string, checkTag func(tag string) error) error {
+func (p *ManifestPermit) DeleteUnless(ctx context.Context, rec *format.Record, checkTag func(tag string) error) error {
+	s := p.gate.store
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
 	return s.records.ShareSync(ctx, func(ctx context.Context) error {
-		return s.markAndDelete(ctx, db.Object{Repository: repository, Digest: d}, rec, actor, usePins, checkTag)
+		return p.markAndDelete(ctx, rec, usePins, checkTag)
 	})
 }
 
 // markAndDelete performs the steps of DeleteUnless.
-func (s *Store) markAndDelete(ctx context.Context, manifest db.Object, rec *format.Record, actor string, pins pinMode, checkTag func(tag string) error) error {
+func (p *ManifestPermit) markAndDelete(ctx context.Context, rec *format.Record, pins pinMode, checkTag func(tag string) error) error {
+	s, manifest := p.gate.store, p.manifest
 	if _, err := s.awaitPushes(ctx, manifest, pins); err != nil {
 		return err
 	}
@@ -160,7 +161,9 @@ func (s *Store) markAndDelete(ctx context.Context, manifest db.Object, rec *form
 	if pins == usePins {
 		pin = s.db.NewPin(db.DeletionPin, manifest, began)
 	}
-	marked, tags, err := s.mark(ctx, manifest, rec, pin, checkTag)
+	marked, tags, err := s.mark(ctx, manifest, rec, pin, func(tag string) error {
+		return cmp.Or(checkTag(tag), p.CheckTags(ctx, tag))
+	})
 	if err == nil {
 		err = s.db.CheckRunning(ctx, began)
 	}
@@ -168,7 +171,7 @@ func (s *Store) markAndDelete(ctx context.Context, manifest db.Object, rec *form
 		unpin(ctx, pin, false, err)
 		return err
 	}
-	err = s.deleteMarked(ctx, manifest, marked, tags, pin, actor)
+	err = s.deleteMarked(ctx, manifest, marked, tags, pin, p.gate.actor.Name)
 	unpin(ctx, pin, true, err)
 	return err
 }
@@ -316,9 +319,13 @@ func (s *Store) deletedBy(
 	return "", false, nil
 }
 
-// FinishDeletion completes an interrupted deletion. It removes the manifest's remaining list
-// entries, and deletes its attached tags. rec is the record of the deleted manifest.
-func (s *Store) FinishDeletion(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
+// Finish completes an interrupted deletion. It removes the manifest's remaining list entries, and
+// deletes its attached tags. rec is the record of the deleted manifest.
+func (p *ManifestPermit) Finish(ctx context.Context, rec *format.Record) error {
+	return p.gate.store.finishDeletion(ctx, p.manifest.Repository, p.manifest.Digest, rec, p.gate.actor.Name)
+}
+
+func (s *Store) finishDeletion(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
 	m, err := db.DescribeManifest(d, rec)
 	if err != nil {
 		return err
@@ -342,7 +349,7 @@ func (s *Store) FinishDeletion(ctx context.Context, repository string, d digest.
 	if listed {
 		return s.unlist(ctx, repository, d, rec, actor)
 	}
-	return s.UntagAttached(ctx, repository, d, rec, tags, actor)
+	return s.untagAllAttached(ctx, repository, d, rec, tags, actor)
 }
 
 // unlistIfListed finishes the interrupted deletion of a manifest if the manifest is still in the
@@ -355,7 +362,7 @@ func (s *Store) unlistIfListed(ctx context.Context, repository string, d digest.
 	if !manifests.Has(db.PackDigest(d)) {
 		return nil
 	}
-	return s.FinishDeletion(ctx, repository, d, rec, actor)
+	return s.finishDeletion(ctx, repository, d, rec, actor)
 }
 
 // unlist removes a deleted manifest from the repository's list of manifests and from its subject's
@@ -379,12 +386,12 @@ func (s *Store) cleanUpAfterDeletion(ctx context.Context, repository string, d d
 	if err := s.db.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemManifest, Repository: repository, Digest: d}, rec.Timestamp); err != nil {
 		return err
 	}
-	// If damage hides an attached tag, FinishDeletion deletes it after the repair.
+	// If damage hides an attached tag, finishDeletion deletes it after the repair.
 	manifests, tags, err := s.db.Lists(store.IgnoreGaps(ctx), repository)
 	if err != nil {
 		return err
 	}
-	if err := s.UntagAttached(ctx, repository, d, rec, tags, actor); err != nil {
+	if err := s.untagAllAttached(ctx, repository, d, rec, tags, actor); err != nil {
 		return err
 	}
 	if manifests.Len() > 0 {

@@ -39,30 +39,3 @@ func (s *Store) Covering(ctx context.Context, l *denylist.List, p denylist.Place
 	}
 	return l.OfManifest(p, m), nil
 }
-
-// checkDenylist refuses a client's push of a blocked image, of its copy, or of a build on it. It
-// reads the image's configuration only while an entry has a fingerprint.
-func (p *put) checkDenylist(ctx context.Context) error {
-	l := p.store.Denylist(ctx)
-	if e := l.OfManifest(denylist.Place{Repository: p.repository}, &Manifest{Digest: p.Digest, MediaType: p.MediaType, Content: p.Content}); e != nil {
-		return e.Refusal()
-	}
-	if !l.HasFingerprints() || p.doc.Config == nil {
-		return nil
-	}
-	config, err := p.store.Blob(ctx, p.repository, p.doc.Config.Digest)
-	if errors.Is(err, ErrBlobUnknown) {
-		return nil // The push reports everything that is missing.
-	}
-	if err != nil {
-		return err
-	}
-	build, err := ReadBuild(ctx, config)
-	if errors.Is(err, ErrConfigTooLarge) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return denylist.Check(l.OfBuild(build))
-}

@@ -11,6 +11,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 )
 
 // checkImmutable refuses to change an immutable tag. There is one exception: a tag that holds
@@ -25,20 +26,23 @@ func (p *put) checkImmutable(ctx context.Context, tags []*db.Tag) error {
 		if err := p.checkSignatureCount(ctx, t.Name); err != nil {
 			return err
 		}
-		rule := p.store.db.Rules().ImmutableTag(p.repository, t.Name)
-		if rule == nil {
+		rule, isImmutable, err := p.gate().immutableRule(ctx, p.repository, t.Name, t.Digest)
+		if err != nil {
+			return err
+		}
+		if !isImmutable {
 			if err := p.checkKeepsSignatures(ctx, t); err != nil {
 				return err
 			}
 			continue
 		}
 		if t.Digest == "" {
-			if err := p.checkFirstTarget(rule.Name, t.Name); err != nil {
+			if err := p.checkFirstTarget(rule, t.Name); err != nil {
 				return err
 			}
 			continue
 		}
-		refusal := p.overwriteError(rule.Name, t.Name, t.Digest)
+		refusal := p.overwriteError(rule, t.Name, t.Digest)
 		if !appendOnly(t.Name, p.Digest, p.doc) {
 			return refusal
 		}
@@ -68,7 +72,7 @@ func (p *put) checkFirstTarget(rule, tag string) error {
 
 // isStrayAttestation reports whether a client pushes a BuildKit attestation to an image's tag.
 func (p *put) isStrayAttestation(tag string) bool {
-	return p.fromClient() && AttachedTo(tag) == "" && IsBuildKitAttestation(p.doc)
+	return p.Way == permit.Client && AttachedTo(tag) == "" && IsBuildKitAttestation(p.doc)
 }
 
 // overwriteError refuses the push because an immutable tag points to the manifest current.
@@ -149,7 +153,8 @@ func (s *Store) extends(ctx context.Context, repository, tag string, current dig
 // pushes must then agree on the tag's manifest in a Paxos vote. Tags that hold attachments (see
 // appendOnly) need no vote, because they may still change.
 func (p *put) awaitsDecision(t *db.Tag) bool {
-	return t.Digest == "" && !appendOnly(t.Name, p.Digest, p.doc) && p.store.db.Rules().ImmutableTag(p.repository, t.Name) != nil
+	isNewImmutable := t.Digest == "" && p.store.Immutable(p.repository, t.Name) && p.gate().freezesNewTags()
+	return isNewImmutable && !appendOnly(t.Name, p.Digest, p.doc)
 }
 
 // decideImmutable uses Paxos to make concurrent pushes agree on one manifest for a new immutable
@@ -209,7 +214,7 @@ func (p *put) applyDecision(ctx context.Context, tag string, d digest.Digest) er
 	}
 	m.AllowMissing(doc)
 	other := &put{
-		PutManifest: PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: d, Tags: []string{tag}, Origin: m.Origin},
+		PutManifest: PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: d, Tags: []string{tag}, Origin: m.Origin, Way: p.Way},
 		store:       s, repository: p.repository, doc: doc, key: db.ManifestKey(p.repository, d), client: p.client,
 	}
 	_, err = other.runLocked(ctx)

@@ -8,6 +8,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -133,7 +134,7 @@ func (s *Store) restoration(ctx context.Context, repository string, d digest.Dig
 		m.Pushed = db.DeletedVersion(rec).Time()
 	}
 	return &put{
-		PutManifest: PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: d, By: m.By, Origin: m.Origin},
+		PutManifest: PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: d, By: m.By, Origin: m.Origin, Way: permit.Completion},
 		store:       s, repository: repository, doc: doc, key: rec.Name, absent: m.Absent,
 		restore: &restoration{by: actor, pushed: m.Pushed},
 	}, nil

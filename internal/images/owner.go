@@ -63,19 +63,6 @@ func FollowActor(source string) string { return followActorPrefix + source + ")"
 // IsFollowActor reports whether a user name is a result of FollowActor.
 func IsFollowActor(user string) bool { return strings.HasPrefix(user, followActorPrefix) }
 
-// check returns a *PolicyError unless the actor may change the repository. Only its own follower
-// may change a followed repository, and no follower may change any other repository.
-func (o *Owner) check(repository, actor string) error {
-	switch {
-	case o.Followed() && actor != FollowActor(o.Source):
-		return &PolicyError{Rule: "follow", Message: fmt.Sprintf(
-			"%s follows %s at %s: push or delete there, or fail over with \"follow promote %s\"", repository, o.Repository, o.URL, o.Source)}
-	case !o.Followed() && IsFollowActor(actor):
-		return &PolicyError{Rule: "follow", Message: repository + " no longer follows another registry"}
-	}
-	return nil
-}
-
 func parseOwner(rec *format.Record) (Owner, error) {
 	o := Owner{record: rec}
 	if !db.Visible(rec) {
@@ -125,20 +112,6 @@ func (s *Store) SetOwner(ctx context.Context, repository string, o Owner) error 
 		return err
 	}
 	return s.records.Replace(ctx, &format.Record{State: format.StateLive, Mtime: s.records.Now(), Name: db.OwnerKey(repository), Inline: value}, o.record)
-}
-
-// CheckWriter returns a *PolicyError if a repository follows another registry, unless the actor is
-// that repository's follower. Retention, purges, and undeletes are exempt, and do not call
-// CheckWriter.
-func (s *Store) CheckWriter(ctx context.Context, repository, actor string) error {
-	o, err := s.Owner(ctx, repository)
-	if err != nil {
-		return err
-	}
-	if err := s.RequireTeamRules(ctx, repository, o.Followed()); err != nil {
-		return err
-	}
-	return o.check(repository, actor)
 }
 
 // Recheck queues the repository for the follower's next pass, and returns the timestamp of its new

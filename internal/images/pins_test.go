@@ -150,7 +150,7 @@ func TestUnfinishedPushKeepsTheTagOfItsImage(t *testing.T) {
 		afterEachCrash(t, crashing, func(t *testing.T, _ *singleNode, s *images.Store, image *db.Manifest) {
 			index, err := s.Parent(t.Context(), "r", image.Digest)
 			require.NoError(t, err)
-			done, err := s.RemoveImage(t.Context(), images.RemoveImage{Repository: "r", Tag: "old"})
+			done, err := imagestest.AsAdmin(s, "").RemoveImage(t.Context(), images.RemoveImage{Repository: "r", Tag: "old"})
 			if err == nil {
 				require.EqualValues(t, index, done.User)
 				return

@@ -35,6 +35,11 @@ func (s *Store) PullTimes(ctx context.Context, repository string) (*PullTimes, e
 // Damaged reports whether stored pulls may have been lost.
 func (p *PullTimes) Damaged() bool { return p.stored.Damaged() }
 
+// IsSame reports whether p is known to have no pull that an earlier read lacks. It does no I/O.
+func (p *PullTimes) IsSame(earlier *PullTimes) bool {
+	return !p.hasUnstored() && p.stored.Checksum() == earlier.stored.Checksum()
+}
+
 // Of returns the last pull of any of the manifests, without I/O.
 func (p *PullTimes) Of(manifests ...digest.Digest) (last time.Time) {
 	for _, d := range manifests {

@@ -22,8 +22,7 @@ const ByPurge = "(purge)"
 var ErrPurged = errors.New("was purged")
 
 // CheckNotPurged fails with ErrPurged if a manifest or blob was purged from a repository, and has
-// not been pushed to it since. Code that copies images into the registry must call it, because
-// backups and other registries still have the content, which is usually a leaked secret.
+// not been pushed to it since.
 func (s *Store) CheckNotPurged(ctx context.Context, repository string, d digest.Digest) error {
 	records, err := s.records.ReadAll(ctx, db.ManifestKey(repository, d), db.LinkKey(repository, d))
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -46,7 +47,10 @@ type PutManifest struct {
 	IsPushedExact bool
 	// Rank, unless it is zero, replaces Pushed in that order, but not in the periods of the rules.
 	Rank time.Time
-	By   string
+	// Way, By, and IsAdmin are the fields of the request's permit.Actor.
+	Way     permit.Way
+	By      string
+	IsAdmin bool
 	// Imported relaxes validation to accept manifests that other registries and earlier releases
 	// accepted: those with duplicate JSON keys or wrong sizes in descriptors, and indexes with
 	// missing children.
@@ -54,9 +58,6 @@ type PutManifest struct {
 	// Origin is the upstream registry from which the manifest was mirrored, or "" if a client
 	// pushes the manifest. The references of a mirrored manifest may be missing.
 	Origin string
-	// KeepsSignatures refuses to drop an entry from the signature tag (sha256-HEX.sig) of an image
-	// that has an immutable tag. It is set for clients without the admin permission.
-	KeepsSignatures bool
 	// Unreported hides the request from the Store's watcher, and thus from webhooks.
 	Unreported bool
 }
@@ -146,12 +147,14 @@ func (s *Store) PutManifest(ctx context.Context, repository string, request PutM
 	slices.Sort(request.Tags)
 	request.Tags = slices.Compact(request.Tags)
 	p := &put{PutManifest: request, store: s, repository: repository, doc: doc, key: db.ManifestKey(repository, request.Digest)}
-	if p.fromClient() {
-		if err := p.checkDenylist(ctx); err != nil {
-			return nil, err
-		}
+	if err := p.gate().CheckBlocks(ctx, repository, &Manifest{Digest: p.Digest, MediaType: p.MediaType, Content: p.Content}); err != nil {
+		return nil, err
 	}
 	return p.run(ctx)
+}
+
+func (p *put) gate() *Gate {
+	return p.store.Gate(permit.Actor{Way: p.Way, Name: p.By, IsAdmin: p.IsAdmin})
 }
 
 // run locks the request's tags and executes the request, which must already have been validated.
@@ -304,8 +307,8 @@ func (p *put) writeSeparateTags(ctx context.Context, changes []tagChange) error 
 // byDigest reports whether a client pushes the manifest without a tag. Such a push always resets
 // the manifest's age (its Mtime). The client may be about to push an index that lists the manifest,
 // and the manifest must not be cleaned up before that index arrives.
-func (p *put) byDigest() bool { return len(p.Tags) == 0 && p.fromClient() }
+func (p *put) byDigest() bool { return len(p.Tags) == 0 && p.isOriginal() }
 
-// fromClient reports whether the request is an ordinary push by a client. It is false if the
-// manifest is being restored, mirrored, or imported.
-func (p *put) fromClient() bool { return p.restore == nil && p.Origin == "" && !p.Imported }
+// isOriginal reports whether the manifest is neither restored, mirrored, nor imported. That decides
+// how it is validated and dated, but not which rules apply.
+func (p *put) isOriginal() bool { return p.restore == nil && p.Origin == "" && !p.Imported }

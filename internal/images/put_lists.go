@@ -54,7 +54,7 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 		switch {
 		case t.Digest != p.Digest:
 		case slices.ContainsFunc(changes, func(c tagChange) bool { return c.tag == t }): // rewritten above
-		case p.fromClient():
+		case p.isOriginal():
 			// The client has pushed an unchanged tag again, so only the tag's push time changes.
 			// Renew the tag's list entry so that the backup picks up the new time. The backup
 			// rereads a repository only if the repository's lists have changed.

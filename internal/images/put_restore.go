@@ -8,6 +8,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -111,7 +112,7 @@ func (p *put) restoreForTags(ctx context.Context, changes []tagChange) error {
 		for _, c := range left {
 			t := *c.tag
 			t.Digest, t.Record = p.Digest, c.rec
-			err = errors.Join(err, p.store.Untag(ctx, p.repository, &t, db.TagChange{By: p.By}, c.rec.Timestamp.Step(db.StepUntagged)))
+			err = errors.Join(err, p.store.untag(ctx, p.repository, &t, db.TagChange{By: p.By}, c.rec.Timestamp.Step(db.StepUntagged)))
 		}
 		err = errors.Join(err, p.store.db.RemoveIfEmpty(ctx, p.repository))
 	}
@@ -122,6 +123,7 @@ func (p *put) restoreForTags(ctx context.Context, changes []tagChange) error {
 // after a concurrent deletion.
 func (p *put) withoutTags() *put {
 	request := p.PutManifest
+	request.Way = permit.Completion
 	request.Tags = nil
 	request.IfMatch = nil
 	request.IfNoneMatch = nil

@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 )
 
 func TestSignaturesOfAReleaseAreLimited(t *testing.T) {
@@ -20,22 +21,22 @@ func TestSignaturesOfAReleaseAreLimited(t *testing.T) {
 		platform, build := imagestest.PutImage(t, s, "r", 1), imagestest.PutImage(t, s, "r", 2, "build")
 		release := imagestest.PutIndex(t, s, "r", "v1", platform)
 		payload := imagestest.PutBlob(t, s, "r", []byte("{}"))
-		attach := func(image *db.Manifest, suffix string, count int, isImported bool) error {
+		attach := func(image *db.Manifest, suffix string, count int, way permit.Way) error {
 			_, err := s.PutManifest(t.Context(), "r", images.PutManifest{
 				Content: imagestest.Image(t, payload, nil, slices.Repeat([]v1.Descriptor{payload}, count)...),
-				Tags:    []string{images.DigestTag(image.Digest) + suffix}, Imported: isImported,
+				Tags:    []string{images.DigestTag(image.Digest) + suffix}, Way: way,
 			})
 			return err
 		}
 		const tooMany = images.MaxSignatures + 1
-		require.NoError(t, attach(release, ".sig", images.MaxSignatures, false))
+		require.NoError(t, attach(release, ".sig", images.MaxSignatures, permit.Client))
 		for _, image := range []*db.Manifest{release, platform} {
-			err := attach(image, ".sig", tooMany, false)
+			err := attach(image, ".sig", tooMany, permit.Client)
 			require.ErrorIs(t, err, images.ErrDenied)
 			require.ErrorContains(t, err, "33 signatures of the immutable tag v1")
 		}
-		require.NoError(t, attach(build, ".sig", tooMany, false), "the image is no release")
-		require.NoError(t, attach(release, ".att", tooMany, false), "attestations hide no signature")
-		require.NoError(t, attach(platform, ".sig", tooMany, true), "an import copies what its source has")
+		require.NoError(t, attach(build, ".sig", tooMany, permit.Client), "the image is no release")
+		require.NoError(t, attach(release, ".att", tooMany, permit.Client), "attestations hide no signature")
+		require.NoError(t, attach(platform, ".sig", tooMany, permit.FileImport), "an import copies what its source has")
 	}
 }

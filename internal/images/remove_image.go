@@ -19,8 +19,9 @@ type RemoveImage struct {
 	// refers to the image. If Digest is also set, the tag must point to that digest.
 	Tag    string
 	Digest digest.Digest
-	By     string // the user; "" if unknown
-	DryRun bool
+	// KeepImage removes only the tag.
+	KeepImage bool
+	DryRun    bool
 }
 
 // RemovedImage describes the image and tags that RemoveImage has removed. After a dry run, it
@@ -37,57 +38,39 @@ type RemovedImage struct {
 
 // RemoveImage removes a tag with its image, or a manifest with its tags. It can fail with
 // ErrTagUnknown, ErrManifestUnknown, or ErrPrecondition. It fails with *InUseError if an index
-// refers to the manifest or if an unfinished push keeps the image, and with *PolicyError if a tag
-// is immutable.
-func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done RemovedImage, err error) {
+// refers to the manifest or if an unfinished push keeps the image, and with *PolicyError or
+// ErrRunning if a rule refuses. After ErrRunning, the result describes the refused removal.
+func (g *Gate) RemoveImage(ctx context.Context, request RemoveImage) (done RemovedImage, err error) {
+	s := g.store
 	if request.DryRun {
 		request.DryRun = false
 		err = s.WithScratch(func(scratch *Store) error {
-			done, err = scratch.RemoveImage(ctx, request)
+			done, err = scratch.Gate(g.actor).RemoveImage(ctx, request)
 			return err
 		})
 		return done, err
 	}
-	if err := CheckRepository(request.Repository); err != nil {
+	if done, err = g.planRemoval(ctx, request); err != nil {
 		return done, err
 	}
-	if err := s.CheckWriter(ctx, request.Repository, request.By); err != nil {
-		return done, err
-	}
-	done.Digest = request.Digest
-	if request.Tag != "" {
-		t, err := s.Tag(ctx, request.Repository, request.Tag)
-		if errors.Is(err, ErrTagUnknown) {
-			// An interrupted deletion may have left the missing tag in the tag list. Delete the tag
-			// again to remove that entry, but only if the tag is still missing, so that a
-			// concurrent push of the tag survives.
-			if failed := s.DeleteUnchangedTag(ctx, request.Repository, &db.Tag{Name: request.Tag}, request.By); !errors.Is(failed, ErrPrecondition) {
-				err = failed
-			}
-		}
-		if err != nil {
-			return done, err
-		}
-		if done.Digest != "" && t.Digest != done.Digest {
-			return done, fmt.Errorf("%s:%s: %w: the tag points to %s", request.Repository, request.Tag, ErrPrecondition, t.Digest)
-		}
-		done.Digest = t.Digest
-	}
-	if err := s.planRemoval(ctx, &request, &done); err != nil {
+	tag := &TagPermit{g, request.Repository, request.Tag}
+	image := &ManifestPermit{g, db.Object{Repository: request.Repository, Digest: done.Digest}}
+	if request.KeepImage {
+		_, err = tag.Delete(ctx, done.Digest)
 		return done, err
 	}
 	done.Until = s.opt.Now().Add(s.opt.Grace)
 	if request.Tag == "" {
-		return done, s.DeleteManifest(ctx, request.Repository, done.Digest, request.By)
+		return done, image.Delete(ctx)
 	}
 	if done.User == "" {
 		withDigestTag := false
-		err = s.deleteManifestWith(ctx, request.Repository, done.Digest, request.By, usePins, func(tag string) error {
-			if tag != request.Tag && !s.GoesWithImage(request.Repository, tag, done.Digest) {
-				return &InUseError{Digest: done.Digest, User: tag}
+		err = image.deleteCurrent(ctx, usePins, func(name string) error {
+			if name != request.Tag && !s.GoesWithImage(request.Repository, name, done.Digest) {
+				return &InUseError{Digest: done.Digest, User: name}
 			}
-			withDigestTag = withDigestTag || tag != request.Tag
-			return s.db.CheckDeletable(request.Repository, tag)
+			withDigestTag = withDigestTag || name != request.Tag
+			return nil
 		})
 		if err == nil && withDigestTag {
 			done.Tags = append(done.Tags, DigestTag(done.Digest))
@@ -103,38 +86,86 @@ func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done Remo
 			done.User = used.User
 		}
 	}
-	return done, s.DeleteTag(ctx, request.Repository, request.Tag, request.By, done.Digest)
+	_, err = tag.Delete(ctx, done.Digest)
+	return done, err
 }
 
-// planRemoval works out the effect of a request without changing anything. It stores the tags to
-// remove in done.Tags. If another tag or an index keeps the image, it stores that name in
-// done.User.
-func (s *Store) planRemoval(ctx context.Context, request *RemoveImage, done *RemovedImage) (err error) {
-	tags := []string{request.Tag}
-	if request.Tag != "" {
-		done.User, err = s.keepingTag(ctx, request.Repository, done.Digest, request.Tag)
-	} else if _, err = s.Manifest(ctx, request.Repository, done.Digest); err == nil {
-		tags, err = s.db.CurrentTags(ctx, request.Repository, done.Digest)
+// planRemoval works out the effect of a request, and applies the rules to it.
+func (g *Gate) planRemoval(ctx context.Context, request RemoveImage) (plan RemovedImage, err error) {
+	repository := request.Repository
+	if err := CheckRepository(repository); err != nil {
+		return plan, err
 	}
-	if err != nil {
-		return err
+	if err := g.CheckWritable(ctx, repository); err != nil {
+		return plan, err
+	}
+	if err := g.checkSignatureRemoval(ctx, ImageRef{Repository: repository, Tag: request.Tag, Digest: request.Digest}); err != nil {
+		return plan, err
+	}
+	if plan.Digest, err = g.resolveRemoved(ctx, request); err != nil {
+		return plan, err
+	}
+	tags := []string{request.Tag}
+	if request.Tag == "" {
+		if tags, err = g.store.db.CurrentTags(ctx, repository, plan.Digest); err != nil {
+			return plan, err
+		}
 	}
 	for _, tag := range tags {
-		if err := s.db.CheckDeletable(request.Repository, tag); err != nil {
-			return err
+		if err := g.checkDeletable(ctx, repository, tag, plan.Digest); err != nil {
+			return plan, err
 		}
-		done.Tags = append(done.Tags, tag)
 	}
-	u, err := s.db.ManifestUses(ctx, request.Repository, done.Digest)
+	plan.Tags = tags
+	if !request.KeepImage {
+		if plan.User, err = g.store.keeperOf(ctx, repository, plan.Digest, request.Tag); err != nil {
+			return plan, err
+		}
+	}
+	if request.KeepImage || plan.User != "" {
+		return plan, g.checkRunning(ctx, ImageRef{Repository: repository, Tag: request.Tag})
+	}
+	return plan, g.checkRunning(ctx, ImageRef{Repository: repository, Tag: request.Tag, Digest: plan.Digest})
+}
+
+// resolveRemoved returns the manifest that a request names.
+func (g *Gate) resolveRemoved(ctx context.Context, request RemoveImage) (digest.Digest, error) {
+	if request.Tag == "" {
+		_, err := g.store.Manifest(ctx, request.Repository, request.Digest)
+		return request.Digest, err
+	}
+	t, err := g.store.Tag(ctx, request.Repository, request.Tag)
+	if errors.Is(err, ErrTagUnknown) {
+		// An interrupted deletion may have left the missing tag in the tag list. Delete the tag
+		// again to remove that entry, but only if the tag is still missing, so that a concurrent
+		// push of the tag survives.
+		missing := &TagPermit{g, request.Repository, request.Tag}
+		if failed := missing.DeleteUnchanged(ctx, &db.Tag{Name: request.Tag}); !errors.Is(failed, ErrPrecondition) {
+			err = failed
+		}
+	}
+	if err == nil && request.Digest != "" && t.Digest != request.Digest {
+		err = fmt.Errorf("%s:%s: %w: the tag points to %s", request.Repository, request.Tag, ErrPrecondition, t.Digest)
+	}
+	if err != nil {
+		return request.Digest, err
+	}
+	return t.Digest, nil
+}
+
+// keeperOf returns an index or a tag that keeps the image d after the removal of a tag, or "". If
+// removed is "", the image itself is to be removed, so an index is an error.
+func (s *Store) keeperOf(ctx context.Context, repository string, d digest.Digest, removed string) (string, error) {
+	u, err := s.db.ManifestUses(ctx, repository, d)
 	switch {
 	case err != nil:
-		return err
-	case u.Current != "" && request.Tag == "":
-		return &InUseError{Digest: done.Digest, User: u.Current}
-	case u.Current != "":
-		done.User = u.Current
+		return "", err
+	case u.Current != "" && removed == "":
+		return "", &InUseError{Digest: d, User: u.Current}
+	case u.Current != "" || removed == "":
+		return u.Current, nil
 	}
-	return nil
+	return s.keepingTag(ctx, repository, d, removed)
 }
 
 // keepingTag returns a tag that keeps the image d after the removal of the tag removed, or "". It

@@ -17,11 +17,11 @@ func TestRemoveImage(t *testing.T) {
 		remove := func(tag string, d digest.Digest) (images.RemovedImage, error) {
 			t.Helper()
 			before := imagestest.TagsOf(t, s, "r")
-			request := images.RemoveImage{Repository: "r", Tag: tag, Digest: d, By: "anna", DryRun: true}
-			would, failed := s.RemoveImage(t.Context(), request)
+			request := images.RemoveImage{Repository: "r", Tag: tag, Digest: d, DryRun: true}
+			would, failed := imagestest.AsAdmin(s, "anna").RemoveImage(t.Context(), request)
 			require.Equal(t, before, imagestest.TagsOf(t, s, "r"), "a dry run changes nothing")
 			request.DryRun = false
-			done, err := s.RemoveImage(t.Context(), request)
+			done, err := imagestest.AsAdmin(s, "anna").RemoveImage(t.Context(), request)
 			require.Equal(t, failed, err)
 			done.Until = would.Until
 			require.Equal(t, would, done, "a dry run predicts the result")

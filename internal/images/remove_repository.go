@@ -22,7 +22,6 @@ import (
 // RemoveRepository is a request to remove a repository.
 type RemoveRepository struct {
 	Repository string
-	By         string // the user; "" if unknown
 	DryRun     bool
 	// Found, if not nil, is called for each removed manifest and tag, one at a time.
 	Found func(RemovedItem)
@@ -74,30 +73,31 @@ func (s *Store) writeRemoval(ctx context.Context, repository string, r *db.Remov
 // removes the unreferenced blobs later, and Undelete can restore the repository. If a removal is
 // interrupted, the next removal completes it, and an undelete restores what both have deleted.
 //
-// It fails with ErrNameUnknown if there is nothing to remove, and with *PolicyError, before it
-// deletes anything, if a tag is immutable. It fails with *InUseError if a concurrent push needs one
-// of the manifests; the caller can then retry.
-func (s *Store) RemoveRepository(ctx context.Context, request RemoveRepository) (removed RemovedRepository, err error) {
+// It fails with ErrNameUnknown if there is nothing to remove, and with *PolicyError or ErrRunning,
+// before it deletes anything, if a rule refuses. It fails with *InUseError if a concurrent push
+// needs one of the manifests; the caller can then retry.
+func (g *Gate) RemoveRepository(ctx context.Context, request RemoveRepository) (removed RemovedRepository, err error) {
 	if !request.DryRun {
-		return s.removeRepository(ctx, request, maxConcurrentRemovals)
+		return g.removeRepository(ctx, request, maxConcurrentRemovals)
 	}
-	err = s.WithScratch(func(scratch *Store) error {
-		removed, err = scratch.removeRepository(ctx, request, 1) // a concurrency of 1 keeps the reported manifests in order
+	err = g.store.WithScratch(func(scratch *Store) error {
+		removed, err = scratch.Gate(g.actor).removeRepository(ctx, request, 1) // a concurrency of 1 keeps the reported manifests in order
 		return err
 	})
 	removed.Until = time.Time{}
 	return removed, err
 }
 
-func (s *Store) removeRepository(ctx context.Context, request RemoveRepository, concurrency int) (removed RemovedRepository, err error) {
+func (g *Gate) removeRepository(ctx context.Context, request RemoveRepository, concurrency int) (removed RemovedRepository, err error) {
+	s := g.store
 	if err := CheckRepository(request.Repository); err != nil {
 		return removed, err
 	}
-	if err := s.CheckWriter(ctx, request.Repository, request.By); err != nil {
+	if err := g.CheckWritable(ctx, request.Repository); err != nil {
 		return removed, err
 	}
 	ctx = kv.UseReserve(ctx)
-	r := &remover{Store: s, RemoveRepository: request, concurrency: concurrency, countedAttached: make(map[string]bool)}
+	r := &remover{Store: s, gate: g, RemoveRepository: request, concurrency: concurrency, countedAttached: make(map[string]bool)}
 	manifests, tags, err := s.db.Lists(ctx, r.Repository)
 	if err != nil {
 		return removed, err
@@ -113,10 +113,13 @@ func (s *Store) removeRepository(ctx context.Context, request RemoveRepository, 
 	if err := r.checkImmutable(ctx, tags); err != nil {
 		return removed, err
 	}
+	if err := g.checkRunning(ctx, ImageRef{Repository: r.Repository}); err != nil {
+		return removed, err
+	}
 	r.startedAt = s.records.Now()
 	r.removal = last
 	if last == nil || last.Ended != nil || s.opt.Now().Sub(last.Started) > s.opt.Grace {
-		r.removal = &db.Removal{Started: r.startedAt.Time(), By: r.By}
+		r.removal = &db.Removal{Started: r.startedAt.Time(), By: g.actor.Name}
 	}
 	// Schedule a garbage collection task (a db.Review) before writing the removal's record. Only
 	// that task ever deletes the record, so in the opposite order, a crash between the two steps
@@ -141,14 +144,15 @@ func (s *Store) removeRepository(ctx context.Context, request RemoveRepository, 
 // checkImmutable returns a *PolicyError if one of the tags is immutable.
 func (r *remover) checkImmutable(ctx context.Context, tags *store.List) error {
 	for e := range tags.All() {
-		reason := r.db.CheckDeletable(r.Repository, e.Name)
-		if reason == nil {
+		if !r.Immutable(r.Repository, e.Name) {
 			continue
 		}
-		if t, err := r.db.ReadTag(ctx, r.Repository, e.Name); err != nil {
+		t, err := r.db.ReadTag(ctx, r.Repository, e.Name)
+		if err == nil && t.Digest != "" {
+			err = r.gate.checkDeletable(ctx, r.Repository, t.Name, t.Digest)
+		}
+		if err != nil {
 			return err
-		} else if t.Digest != "" {
-			return reason
 		}
 	}
 	return nil
@@ -158,6 +162,7 @@ func (r *remover) checkImmutable(ctx context.Context, tags *store.List) error {
 type remover struct {
 	*Store
 	RemoveRepository
+	gate        *Gate
 	concurrency int // how many manifests are deleted at the same time
 	result      RemovedRepository
 	removal     *db.Removal
@@ -322,13 +327,14 @@ func (r *remover) deleteWithTags(ctx context.Context, d digest.Digest) (tags []R
 	if err != nil {
 		return nil, err
 	}
-	if err := r.CheckWriter(ctx, r.Repository, r.By); err != nil {
+	if err := r.gate.CheckWritable(ctx, r.Repository); err != nil {
 		return nil, err
 	}
 	own := make(map[string]bool) // A retry passes the same tags again.
-	err = r.deleteManifestWith(ctx, r.Repository, d, r.By, usePins, func(tag string) error {
+	image := &ManifestPermit{r.gate, db.Object{Repository: r.Repository, Digest: d}}
+	err = image.deleteCurrent(ctx, usePins, func(tag string) error {
 		own[tag] = true
-		return r.db.CheckDeletable(r.Repository, tag)
+		return nil
 	})
 	for _, name := range slices.Sorted(maps.Keys(own)) {
 		tags = append(tags, RemovedItem{Tag: name, Digest: d})
@@ -402,14 +408,15 @@ func (r *remover) removeLeftoverTag(ctx context.Context, e format.ListEntry) err
 			// The tag was set again after its list entry was read, so keep the tag.
 			return nil
 		}
-		if err := r.db.CheckDeletable(r.Repository, e.Name); err != nil {
+		tag := &TagPermit{r.gate, r.Repository, e.Name}
+		if err := tag.DeleteVersion(ctx, t); err != nil {
 			return err
 		}
 		r.result.Tags++
 		if r.Found != nil {
 			r.Found(RemovedItem{Tag: e.Name, Digest: t.Digest})
 		}
-		return r.Untag(ctx, r.Repository, t, db.TagChange{By: r.By}, t.Record.Timestamp.Step(db.StepUntagged))
+		return nil
 	}
 	if r.db.MayArrive(db.Announced(&e)) && db.Pending(&e, t.Record) {
 		return nil

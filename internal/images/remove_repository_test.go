@@ -34,7 +34,7 @@ func TestRemoveRepository(t *testing.T) {
 		before := imagestest.TagsOf(t, a.Store, "r")
 		counts := func(dry bool) images.RemovedRepository {
 			var seen images.RemovedRepository
-			removed, err := a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r", By: "anna", DryRun: dry, Found: func(i images.RemovedItem) {
+			removed, err := imagestest.AsAdmin(a, "anna").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r", DryRun: dry, Found: func(i images.RemovedItem) {
 				if i.Tag != "" {
 					seen.Tags++
 				} else {
@@ -55,7 +55,7 @@ func TestRemoveRepository(t *testing.T) {
 		_, _, err := a.Tags(t.Context(), "r", "", 1)
 		require.ErrorIs(t, err, images.ErrNameUnknown)
 		require.Equal(t, []string{"s"}, imagestest.Repositories(t, a.Store))
-		_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+		_, err = imagestest.AsAdmin(a, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 		require.ErrorIs(t, err, images.ErrNameUnknown)
 
 		a.Pass(2)
@@ -95,7 +95,7 @@ func TestRemovalOfARepositoryWithAnImmutableTag(t *testing.T) {
 	a.DB().SetRules(imagestest.Releases)
 	before := imagestest.TagsOf(t, a.Store, "team/app")
 	for _, dry := range []bool{true, false} {
-		removed, err := a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "team/app", DryRun: dry})
+		removed, err := imagestest.AsAdmin(a, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "team/app", DryRun: dry})
 		var held *db.PolicyError
 		require.ErrorAs(t, err, &held)
 		require.Zero(t, removed)
@@ -103,10 +103,10 @@ func TestRemovalOfARepositoryWithAnImmutableTag(t *testing.T) {
 	}
 	imagestest.RequireComplete(t, a.Store, "team/app", release)
 	a.DB().SetRules(nil)
-	_, err := a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "team/app"})
+	_, err := imagestest.AsAdmin(a, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "team/app"})
 	require.NoError(t, err)
 	a.DB().SetRules(imagestest.Releases) // the tag is deleted, so the rule protects nothing
-	_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "team/app"})
+	_, err = imagestest.AsAdmin(a, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "team/app"})
 	require.ErrorIs(t, err, images.ErrNameUnknown)
 }
 
@@ -131,7 +131,7 @@ func TestRemovalOfARepositoryIsFinished(t *testing.T) {
 			a.Groups.Down[1] = writes >= limit
 		}
 		a.Groups.Mu.Unlock()
-		_, err := a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+		_, err := imagestest.AsAdmin(a, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 		a.Groups.Mu.Lock()
 		a.Groups.Count = nil
 		a.Groups.Mu.Unlock()
@@ -143,7 +143,7 @@ func TestRemovalOfARepositoryIsFinished(t *testing.T) {
 			}
 		}
 		half = half || err != nil && left > 0 && left < len(list)
-		_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+		_, err = imagestest.AsAdmin(a, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 		if !errors.Is(err, images.ErrNameUnknown) { // the first removal had already finished
 			require.NoError(t, err)
 		}
@@ -173,7 +173,7 @@ func TestDeletionAfterUndelete(t *testing.T) {
 			if removeIndexFirst {
 				require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", index.Digest, ""))
 			}
-			_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+			_, err = imagestest.AsAdmin(a, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 			require.NoError(t, err)
 			_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: index.Digest})
 			require.NoError(t, err)

@@ -82,7 +82,7 @@ func TestCostOfWholeRepository(t *testing.T) {
 				}
 				tags := imagestest.TagsOf(t, s, "r")
 				remove = counter.of(func() {
-					removed, err := s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+					removed, err := imagestest.AsAdmin(s, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 					require.NoError(t, err)
 					require.Equal(t, len(tags), removed.Tags)
 				})
@@ -122,7 +122,7 @@ func TestCostOfRemovingTagsOneByOne(t *testing.T) {
 			image := imagestest.PutImage(t, s, "r", 1, tags...)
 			reads = counter.of(func() {
 				for _, tag := range slices.Backward(tags) {
-					_, err := s.RemoveImage(t.Context(), images.RemoveImage{Repository: "r", Tag: tag})
+					_, err := imagestest.AsAdmin(s, "").RemoveImage(t.Context(), images.RemoveImage{Repository: "r", Tag: tag})
 					require.NoError(t, err)
 				}
 			}).reads

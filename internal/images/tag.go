@@ -52,38 +52,44 @@ func (s *Store) LastPushes(ctx context.Context, repository string, tags []*db.Ta
 	})
 }
 
-// DeleteTag deletes a tag, but not its manifest. The actor is "" if the user is unknown. If any
-// digests are passed, the tag must point to one of them, or DeleteTag fails with ErrPrecondition.
-// It fails with ErrTagUnknown if the tag does not exist.
-func (s *Store) DeleteTag(ctx context.Context, repository, tag, actor string, only ...digest.Digest) error {
-	_, err := s.RemoveTag(ctx, repository, tag, actor, only...)
-	return err
-}
-
-// RemoveTag is like DeleteTag, but also returns the digest to which the tag pointed.
-func (s *Store) RemoveTag(ctx context.Context, repository, tag, actor string, only ...digest.Digest) (digest.Digest, error) {
+// Delete deletes the tag, but not its manifest, and returns the digest to which the tag pointed. If
+// any digests are passed, the tag must point to one of them, or Delete fails with ErrPrecondition.
+// It fails with ErrTagUnknown if the tag does not exist, and with *PolicyError if it is immutable.
+func (p *TagPermit) Delete(ctx context.Context, only ...digest.Digest) (digest.Digest, error) {
 	if len(only) == 0 {
-		return s.deleteTag(ctx, repository, tag, actor, nil)
+		return p.deleteIf(ctx, nil)
 	}
-	return s.deleteTag(ctx, repository, tag, actor, func(t *db.Tag) bool { return t.Matches(only) })
+	return p.deleteIf(ctx, func(t *db.Tag) bool { return t.Matches(only) })
 }
 
-// DeleteUnchangedTag is like DeleteTag, but fails with ErrPrecondition if the tag has changed since
-// it was read.
-func (s *Store) DeleteUnchangedTag(ctx context.Context, repository string, read *db.Tag, actor string) error {
-	_, err := s.deleteTag(ctx, repository, read.Name, actor, func(t *db.Tag) bool { return !t.ChangedSince(read) })
+// DeleteUnchanged is like Delete, but fails with ErrPrecondition if the tag has changed since it
+// was read.
+func (p *TagPermit) DeleteUnchanged(ctx context.Context, read *db.Tag) error {
+	_, err := p.deleteIf(ctx, func(t *db.Tag) bool { return !t.ChangedSince(read) })
 	return err
 }
 
-// deleteTag deletes a tag, and returns its former digest. If condition is not nil and returns false
-// for the tag's current state, deleteTag fails with ErrPrecondition instead.
-func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, condition func(*db.Tag) bool) (former digest.Digest, _ error) {
-	if err := CheckTag(tag); err != nil {
-		return "", err
+// DeleteVersion deletes exactly the version t of the tag, so that any later push wins. It fails
+// with *PolicyError if the tag is immutable.
+func (p *TagPermit) DeleteVersion(ctx context.Context, t *db.Tag) error {
+	s := p.gate.store
+	if err := p.gate.checkDeletable(ctx, p.repository, p.tag, t.Digest); err != nil {
+		return err
 	}
-	if err := s.CheckWriter(ctx, repository, actor); err != nil {
-		return "", err
-	}
+	review := s.db.ReviewEntries(s.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: p.repository, Digest: t.Digest})
+	return s.untag(ctx, p.repository, t, db.TagChange{By: p.gate.actor.Name}, t.Record.Timestamp.Step(db.StepUntagged), review)
+}
+
+// Undo points the deleted tag to d again, unless a push has set it meanwhile.
+func (p *TagPermit) Undo(ctx context.Context, d digest.Digest) error {
+	return p.gate.undo(ctx, ImageRef{Repository: p.repository, Tag: p.tag, Digest: d})
+}
+
+// deleteIf deletes the tag, and returns its former digest. If condition is not nil and returns
+// false for the tag's current state, deleteIf fails with ErrPrecondition instead.
+func (p *TagPermit) deleteIf(ctx context.Context, condition func(*db.Tag) bool) (former digest.Digest, _ error) {
+	s, repository, tag := p.gate.store, p.repository, p.tag
+	actor := p.gate.actor.Name
 	client := ctx
 	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()
@@ -106,7 +112,7 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, co
 		if err := s.records.Observe(t.Record.Timestamp, t.Record.Name); err != nil {
 			return err
 		}
-		if err := s.db.CheckDeletable(repository, tag); err != nil {
+		if err := p.gate.checkDeletable(ctx, repository, tag, t.Digest); err != nil {
 			return err
 		}
 		// Stop if the client has disconnected. The client may since have pushed the tag again
@@ -117,7 +123,7 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, co
 		former = t.Digest
 		review := s.db.ReviewEntries(s.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: t.Digest})
 		if condition == nil {
-			return s.Untag(ctx, repository, t, db.TagChange{By: actor}, s.records.Now(), review)
+			return s.untag(ctx, repository, t, db.TagChange{By: actor}, s.records.Now(), review)
 		}
 		if err := s.records.AppendAll(ctx, review); err != nil {
 			return err
@@ -136,10 +142,10 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, co
 	return former, err
 }
 
-// Untag deletes the tag t. It replaces the tag's record with a tombstone that has the timestamp ts
+// untag deletes the tag t. It replaces the tag's record with a tombstone that has the timestamp ts
 // and keeps the tag's history, and then removes the tag from the tag list. c is the history entry
 // for the deletion, so c.Digest must be empty. The reviews are scheduled first.
-func (s *Store) Untag(ctx context.Context, repository string, t *db.Tag, c db.TagChange, ts format.Timestamp, reviews ...store.Entries) error {
+func (s *Store) untag(ctx context.Context, repository string, t *db.Tag, c db.TagChange, ts format.Timestamp, reviews ...store.Entries) error {
 	rec, err := t.ChangedRecord(repository, c, ts, s.records.Now())
 	if err != nil {
 		return err

@@ -76,13 +76,17 @@ func (s *Store) ReadTeamRules(ctx context.Context) error {
 // RequireTeamRules must precede a change of tags. It reads the teams' rules if they are outdated,
 // or if the repository was followed or promoted since.
 func (s *Store) RequireTeamRules(ctx context.Context, repository string, isFollowed bool) error {
-	began := s.teamRules.began.Load()
-	if began == nil {
-		return nil
-	}
 	known := s.Rules().OfTeams()
 	hasNewOwner := known.Reaches(repository) && known.Followed[repository] != isFollowed
-	if hasNewOwner || s.Now().Sub(*began).Abs() > maxTeamRulesAge {
+	if hasNewOwner && s.teamRules.began.Load() != nil {
+		return s.ReadTeamRules(ctx)
+	}
+	return s.requireRecentTeamRules(ctx)
+}
+
+// requireRecentTeamRules reads the teams' rules if they are outdated.
+func (s *Store) requireRecentTeamRules(ctx context.Context) error {
+	if began := s.teamRules.began.Load(); began != nil && s.Now().Sub(*began).Abs() > maxTeamRulesAge {
 		return s.ReadTeamRules(ctx)
 	}
 	return nil

@@ -3,6 +3,7 @@ package images
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 )
 
 // Undelete is a request to restore a tag, a manifest, or a repository.
@@ -31,6 +33,7 @@ type Undelete struct {
 	// elsewhere, the undelete fails with ErrPrecondition.
 	IfMatch digest.Digest
 	By      string // the user name to record for the change; default: db.ByUndelete
+	IsAdmin bool   // see permit.Actor
 	// DryRun makes the undelete change nothing. A dry run only checks that the content still
 	// exists, and ignores quotas and immutable tags. To predict the result exactly, run a real
 	// undelete inside Store.WithScratch, which discards all changes.
@@ -54,6 +57,7 @@ type Undeleted struct {
 type undeletion struct {
 	*Store
 	*undeleteProgress
+	gate    *Gate
 	request Undelete
 	removal *db.Removal // the last removal of the repository, or nil
 	blocked *denylist.List
@@ -69,27 +73,46 @@ type undeletion struct {
 // requested manifest and its tags are written last, and repeating an interrupted undelete completes
 // it.
 func (s *Store) Undelete(ctx context.Context, request Undelete) (Undeleted, error) {
+	return s.Gate(permit.Actor{Way: permit.Undelete, Name: request.By, IsAdmin: request.IsAdmin}).undelete(ctx, request)
+}
+
+// undo restores what the gate's actor has just deleted, unless a push has already done so.
+func (g *Gate) undo(ctx context.Context, image ImageRef) error {
+	request := Undelete{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest, IfDeleted: true, By: g.actor.Name}
+	_, err := g.As(permit.Actor{Way: permit.Completion}).undelete(ctx, request)
+	if errors.Is(err, ErrNotDeleted) || errors.Is(err, ErrPrecondition) {
+		return nil
+	}
+	return err
+}
+
+func (g *Gate) undelete(ctx context.Context, request Undelete) (Undeleted, error) {
+	s := g.store
 	if err := CheckRepository(request.Repository); err != nil {
 		return Undeleted{}, err
 	}
 	if err := s.Admit(request.Repository); err != nil {
 		return Undeleted{}, err
 	}
-	// The restore period keeps running, and the mirror serves nothing while the blocks are damaged.
-	blocked, err := s.StoredDenylist(ctx)
+	if mayMoveTag := request.Tag != "" && !request.IfDeleted; mayMoveTag {
+		if err := g.checkSignatureRemoval(ctx, ImageRef{Repository: request.Repository, Tag: request.Tag}); err != nil {
+			return Undeleted{}, err
+		}
+	}
+	blocked, err := g.denylist(ctx)
 	if err != nil {
 		return Undeleted{}, err
 	}
 	if request.Tag != "" || request.Digest != "" {
 		rehearsal := request
 		rehearsal.DryRun = true
-		if done, err := s.undelete(ctx, rehearsal, blocked); err != nil {
+		if done, err := g.undeleteOnce(ctx, rehearsal, blocked); err != nil {
 			return Undeleted{}, err
 		} else if request.DryRun {
 			return done, nil
 		}
 	}
-	done, err := s.undelete(ctx, request, blocked)
+	done, err := g.undeleteOnce(ctx, request, blocked)
 	if len(done.Tags) > 0 && !request.DryRun {
 		// If the repository follows another registry, ask the follower to check it soon. The
 		// follower would notice the restored tag anyway, but would report it only hours later.
@@ -100,9 +123,10 @@ func (s *Store) Undelete(ctx context.Context, request Undelete) (Undeleted, erro
 	return done, err
 }
 
-func (s *Store) undelete(ctx context.Context, request Undelete, blocked *denylist.List) (Undeleted, error) {
+func (g *Gate) undeleteOnce(ctx context.Context, request Undelete, blocked *denylist.List) (Undeleted, error) {
+	s := g.store
 	request.By = cmp.Or(request.By, db.ByUndelete)
-	u := &undeletion{Store: s, undeleteProgress: newUndeleteProgress(), request: request, blocked: blocked}
+	u := &undeletion{Store: s, gate: g, undeleteProgress: newUndeleteProgress(), request: request, blocked: blocked}
 	var err error
 	if u.removal, err = s.db.ReadRemoval(ctx, u.request.Repository); err != nil {
 		return Undeleted{}, err
@@ -129,9 +153,12 @@ func (s *Store) undelete(ctx context.Context, request Undelete, blocked *denylis
 }
 
 // checkBlocked returns an error if a block covers the manifest that p would restore.
-func (u *undeletion) checkBlocked(p *put) error {
+func (u *undeletion) checkBlocked(ctx context.Context, p *put) error {
 	m := &Manifest{Digest: p.Digest, MediaType: p.MediaType, Content: p.Content, Origin: p.Origin}
-	b := u.blocked.OfManifest(u.blocked.PlaceOf(p.repository, m), m)
+	b, err := u.gate.blockOf(ctx, u.blocked, p.repository, m)
+	if err != nil {
+		return err
+	}
 	if b == nil {
 		return nil
 	}

@@ -60,7 +60,7 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 	if err != nil {
 		return err
 	}
-	if err := u.checkBlocked(p); err != nil {
+	if err := u.checkBlocked(ctx, p); err != nil {
 		return err
 	}
 	if !db.Visible(rec) {
@@ -95,6 +95,7 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 // push runs p, which stores the deleted manifest again. It also points each tag in set to the
 // manifest, unless the tag has changed since it was read.
 func (u *undeletion) push(ctx context.Context, p *put, set []*db.Tag) error {
+	p.Way = u.gate.actor.Way
 	p.restore.requested = true
 	read := tagsByName(set)
 	p.restore.wanted = func(now *db.Tag) bool {

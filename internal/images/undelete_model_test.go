@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -40,7 +41,7 @@ func init() {
 	undeleteTag.do = undo(func(c *call) images.Undelete { return images.Undelete{Repository: c.repo, Tag: c.tags[0]} })
 	undeleteAll.do = undo(func(c *call) images.Undelete { return images.Undelete{Repository: c.repo} })
 	removeAll.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
-		return s.RemoveRepository(ctx, images.RemoveRepository{Repository: c.repo})
+		return imagestest.AsAdmin(s, "").RemoveRepository(ctx, images.RemoveRepository{Repository: c.repo})
 	}
 	purgeManifest.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 		return gc.New(s, gc.Options{}).Purge(ctx, gc.Purge{Repository: c.repo, Digest: c.artifact.digest})

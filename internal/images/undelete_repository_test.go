@@ -60,7 +60,7 @@ func removeReleases(t *testing.T, groups *imagestest.MemStore, seed uint64, rele
 	}
 	r.pushed = pushTimes(t, s)
 	time.Sleep(time.Minute)
-	_, err := s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+	_, err := imagestest.AsAdmin(s, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 	require.NoError(t, err)
 	time.Sleep(time.Minute)
 	return r
@@ -226,7 +226,7 @@ func TestUndeleteOfRepositoryWithIndexesAboutTheirChildren(t *testing.T) {
 				require.NoError(t, err)
 				indexes = append(indexes, imagestest.Put(t, s, "r", content, tag))
 			}
-			_, err := s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+			_, err := imagestest.AsAdmin(s, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 			require.NoError(t, err)
 			done, err := s.Undelete(t.Context(), images.Undelete{Repository: "r"})
 			require.NoError(t, err)

@@ -33,7 +33,7 @@ func TestUndeleteOpensNoLayerOfAnotherRepository(t *testing.T) {
 	secret := imagestest.PutBlob(t, a.Store, "secret", imagestest.Random(5000, 1)).Digest
 	m := imagestest.Put(t, a.Store, "r", foreign(t, imagestest.PutBlob(t, a.Store, "r", []byte("{}")), secret), "v1")
 	for _, undelete := range []images.Undelete{{Repository: "r", Digest: m.Digest}, {Repository: "r", Tag: "v1"}, {Repository: "r"}} {
-		_, err := a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+		_, err := imagestest.AsAdmin(a, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 		require.NoError(t, err)
 		done, err := a.Undelete(t.Context(), undelete)
 		require.NoError(t, err)

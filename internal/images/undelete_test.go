@@ -379,7 +379,7 @@ func TestUndeleteOfAnIndexAboutItsChild(t *testing.T) {
 	index := registrytest.IndexOf(subject)
 	index.Subject = &subject
 	about := imagestest.Put(t, s, "r", registrytest.JSON(index.MediaType, index).Content, "about")
-	_, err := s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+	_, err := imagestest.AsAdmin(s, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 	require.NoError(t, err)
 	done, err := s.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: child.Digest})
 	require.NoError(t, err)

@@ -63,7 +63,7 @@ func TestChangesReproduceTheRepository(t *testing.T) {
 			case operation == 4:
 				_ = imagestest.DeleteTag(ctx, r, repository, tag, "")
 			case operation == 5:
-				_, _ = r.RemoveImage(ctx, images.RemoveImage{Repository: repository, Tag: tag})
+				_, _ = imagestest.AsAdmin(r, "").RemoveImage(ctx, images.RemoveImage{Repository: repository, Tag: tag})
 			case operation == 6:
 				_ = imagestest.DeleteManifest(ctx, r, repository, m.Digest, "")
 			case operation == 7:
@@ -71,7 +71,7 @@ func TestChangesReproduceTheRepository(t *testing.T) {
 			case operation == 8:
 				_, _ = r.Undelete(ctx, images.Undelete{Repository: repository, Digest: m.Digest})
 			case operation == 9 && step%3 == 0:
-				_, _ = r.RemoveRepository(ctx, images.RemoveRepository{Repository: repository})
+				_, _ = imagestest.AsAdmin(r, "").RemoveRepository(ctx, images.RemoveRepository{Repository: repository})
 			case operation == 9:
 				_, _ = r.Undelete(ctx, images.Undelete{Repository: repository})
 			case operation == 10:

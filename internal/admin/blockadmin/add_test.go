@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
@@ -148,7 +149,7 @@ func TestUnreadableConfigurationNeedsConsentForOtherLayers(t *testing.T) {
 	f := newFixture(t)
 	cache := func(repository, layer string) *images.Manifest {
 		content := imagestest.Image(t, imagestest.Describe([]byte("{}\n"), v1.MediaTypeImageConfig), nil, imagestest.Describe([]byte(layer), v1.MediaTypeImageLayer))
-		m, err := f.PutManifest(t.Context(), repository, images.PutManifest{Content: content, Tags: []string{"1"}, Origin: "docker.io"})
+		m, err := f.PutManifest(t.Context(), repository, images.PutManifest{Content: content, Tags: []string{"1"}, Origin: "docker.io", Way: permit.Cache})
 		require.NoError(t, err)
 		return m
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -241,7 +242,7 @@ func TestBackupOfMirror(t *testing.T) {
 	hub := pusher{t, s, "docker.io/library/app"}
 	lacks := v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: digest.FromString("not pulled"), Size: 10}
 	content := []byte(encode(t, image(hub.blob("{}"), lacks)))
-	mirrored, err := s.PutManifest(t.Context(), hub.repository, images.PutManifest{Content: content, Tags: []string{"1"}, Origin: "docker.io"})
+	mirrored, err := s.PutManifest(t.Context(), hub.repository, images.PutManifest{Content: content, Tags: []string{"1"}, Origin: "docker.io", Way: permit.Cache})
 	require.NoError(t, err)
 	pushed := hub.image("pushed", nil, "pushed")
 	for _, image := range []string{"docker.io/bad", "docker.io/library/app:bad"} {

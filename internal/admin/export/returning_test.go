@@ -130,7 +130,7 @@ func TestOtherImportedTagsCountAsNew(t *testing.T) {
 		"a removed repository": {func(r retained) {
 			r.release("v1", "v2", "v3")
 			require.Equal(r.T, []string{"v1"}, r.Retain())
-			_, err := r.RemoveRepository(r.T.Context(), images.RemoveRepository{Repository: "app"})
+			_, err := imagestest.AsAdmin(r, "").RemoveRepository(r.T.Context(), images.RemoveRepository{Repository: "app"})
 			require.NoError(r.T, err)
 		}, []string{"v2", "v3", "v1"}, []string{"v1"}},
 		"a tag that a person deleted": {func(r retained) {

@@ -10,13 +10,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
-	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
 // RemoveImage removes a tag with its image, or a manifest with its tags. With keepImage, it removes
 // only the tag. A digest must be complete.
 func (o Operator) RemoveImage(ctx context.Context, image images.ImageRef, keepImage bool) (report ImageRemoval, err error) {
-	done, err := o.remove(ctx, image, keepImage)
+	done, err := o.gate().RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest, KeepImage: keepImage})
 	o.auditRemoval(image, done, err)
 	report = ImageRemoval{Reference: image.String(), Digest: done.Digest, NeededBy: done.User, Tags: append([]string{}, done.Tags...)}
 	if err != nil {
@@ -43,41 +42,11 @@ func (o Operator) auditRemoval(image images.ImageRef, done images.RemovedImage, 
 	}
 }
 
-func (o Operator) remove(ctx context.Context, image images.ImageRef, keepImage bool) (images.RemovedImage, error) {
-	if o.KeepsSignatures {
-		if err := signatures.CheckDeletion(ctx, o.Store, image); err != nil {
-			return images.RemovedImage{}, err
-		}
-	}
-	if keepImage {
-		return o.untag(ctx, image)
-	}
-	return o.Store.RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest, By: o.By})
-}
-
-func (o Operator) untag(ctx context.Context, image images.ImageRef) (images.RemovedImage, error) {
-	t, err := o.Store.Tag(ctx, image.Repository, image.Tag)
-	if err != nil {
-		return images.RemovedImage{}, err
-	}
-	var only []digest.Digest
-	if image.Digest != "" {
-		only = append(only, image.Digest)
-	}
-	return images.RemovedImage{Digest: t.Digest, Tags: []string{image.Tag}}, o.Store.DeleteTag(ctx, image.Repository, image.Tag, o.By, only...)
-}
-
-// Restore restores a tag, an image, or a repository, or moves a tag back. It sets request.By.
+// Restore restores a tag, an image, or a repository, or moves a tag back. It sets the actor.
 func (o Operator) Restore(ctx context.Context, request images.Undelete) (images.Undeleted, error) {
 	request.By = o.By
+	request.IsAdmin = o.IsAdmin
 	image := images.ImageRef{Repository: request.Repository, Tag: request.Tag, Digest: request.Digest}
-	mayMoveTag := request.Tag != "" && !request.IfDeleted
-	if o.KeepsSignatures && mayMoveTag {
-		if err := signatures.CheckDeletion(ctx, o.Store, images.ImageRef{Repository: request.Repository, Tag: request.Tag}); err != nil {
-			o.audit(ActionUndelete, image, err)
-			return images.Undeleted{}, err
-		}
-	}
 	done, err := o.Store.Undelete(ctx, request)
 	skipped := request.IfDeleted && errors.Is(err, images.ErrNotDeleted)
 	isUnchanged := err == nil && len(done.Manifests)+len(done.Tags) == 0

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 )
 
 // Operator lists, removes, and restores images. Store is required.
@@ -33,8 +34,7 @@ type Operator struct {
 	// TrailSize returns the bytes of this machine's audit trail. It may be nil.
 	TrailSize func(context.Context) int64
 	By        string // the actor in the histories of tags
-	// KeepsSignatures refuses to remove or replace the signatures of images with an immutable tag.
-	KeepsSignatures bool
+	IsAdmin   bool   // see permit.Actor
 	// Audit is called after each attempted change, with its error. It may be nil.
 	Audit func(action string, image images.ImageRef, err error)
 	// Collector frees quotas. The default has no options.
@@ -93,6 +93,11 @@ func (o Operator) WithDryRun(dryRun bool, f func(Operator) error) error {
 		o.Audit = nil
 		return f(o)
 	})
+}
+
+// gate returns the gate for removals.
+func (o Operator) gate() *images.Gate {
+	return o.Store.Gate(permit.Actor{Way: permit.Remove, Name: o.By, IsAdmin: o.IsAdmin, Consents: true})
 }
 
 func (o Operator) audit(action string, image images.ImageRef, err error) {

@@ -141,7 +141,7 @@ func (o Operator) RemoveRepository(ctx context.Context, repository string, dryRu
 			lastAudited = item.Digest
 		}
 	}
-	done, err := o.Store.RemoveRepository(ctx, images.RemoveRepository{Repository: repository, By: o.By, DryRun: dryRun, Found: found})
+	done, err := o.gate().RemoveRepository(ctx, images.RemoveRepository{Repository: repository, DryRun: dryRun, Found: found})
 	if !dryRun {
 		o.audit(ActionDelete, images.ImageRef{Repository: repository}, err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
@@ -227,7 +228,7 @@ func (im *Importer) publish(ctx context.Context, t *Tag, repo, tag string, chain
 	if err := im.saveTagState(ctx, repo, tag, t.Image, d); err != nil {
 		return err
 	}
-	if _, err := im.target.store.PutManifest(ctx, repo, images.PutManifest{Content: content, MediaType: f.manifestType(), Tags: []string{tag}, By: by}); err != nil {
+	if _, err := im.target.store.PutManifest(ctx, repo, images.PutManifest{Content: content, MediaType: f.manifestType(), Tags: []string{tag}, Way: permit.Import, By: by}); err != nil {
 		return fmt.Errorf("target: %w", err)
 	}
 	t.Manifest, t.Warnings = d, append(t.Warnings, warnings...)
@@ -254,7 +255,7 @@ func (im *Importer) retry(ctx context.Context, try func() error) error {
 
 // permanent reports whether a retry would fail with the same error.
 func permanent(err error) bool {
-	return errors.As(err, new(*v1.DamageError)) || errors.Is(err, v1.ErrNoIndexes) || errors.Is(err, images.ErrPurged)
+	return errors.As(err, new(*v1.DamageError)) || errors.Is(err, v1.ErrNoIndexes) || errors.Is(err, images.ErrPurged) || errors.Is(err, images.ErrBlocked)
 }
 
 // tooManyFailures counts a failed tag, and reports whether the import must stop because

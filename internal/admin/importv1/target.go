@@ -15,6 +15,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 )
 
 // Target is the storage that receives the images. Its registry may be running during an import.
@@ -32,14 +33,10 @@ func NewTarget(store *images.Store) *Target { return &Target{store: store} }
 // by is the user name that an import records in the history of a tag.
 const by = "import-v1"
 
-// checkNotPurged returns images.ErrPurged if a blob was purged from the repository, unless
-// IncludePurged is set. Manifests need no check of their own: purging a manifest also purges its
-// configuration blob, so the import fails on that blob first.
+// checkNotPurged returns images.ErrPurged if a blob must not return. Manifests need no check of
+// their own, because the purge of a manifest also removes its configuration, which comes first.
 func (t *Target) checkNotPurged(ctx context.Context, repo string, d digest.Digest) error {
-	if t.IncludePurged {
-		return nil
-	}
-	return t.store.CheckNotPurged(ctx, repo, d)
+	return t.store.Gate(permit.Actor{Way: permit.Import, Name: by, Consents: t.IncludePurged}).CheckPurgedBlob(ctx, repo, d)
 }
 
 // hasBlob reports whether a blob is in the target, in any repository.

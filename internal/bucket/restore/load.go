@@ -15,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -64,10 +65,7 @@ func newLoader(source *Source, store *images.Store, opt loadOptions) *loader {
 		source: source, records: store.NewLoader(), storage: store.Records(), opt: opt, slots: semaphore.NewWeighted(int64(opt.Jobs)),
 		purged: make(map[string]bool), report: importer.Report{Repositories: []importer.RepositoryReport{}},
 	}
-	// Use CopyPurged, so that the Copier ignores the purge markers in the store. An interrupted
-	// restore may have left outdated markers there (see eachPurge). The loader itself keeps purged
-	// content out, by checking l.purged.
-	copying := transfer.Options{By: importer.Actor, Jobs: opt.Jobs, Rate: opt.Rate, Purged: transfer.CopyPurged}
+	copying := transfer.Options{Actor: permit.Actor{Way: permit.Restore, Name: importer.Actor}, Jobs: opt.Jobs, Rate: opt.Rate}
 	l.copier = transfer.NewCopier(importer.Content(source), store, copying)
 	l.facts = factReader{Source: source, newest: source.newest(), report: l.problem}
 	for _, p := range source.Skipped {

@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -38,8 +39,7 @@ type pass struct {
 
 func newPass(source transfer.Source, target *images.Store, opt transfer.Options) *pass {
 	opt.Jobs = blobsAtOnce
-	opt.By = images.ByDistribution
-	opt.Purged = transfer.SkipPurgedManifests
+	opt.Actor = permit.Actor{Way: permit.Volume, Name: images.ByDistribution}
 	return &pass{
 		target: target, copier: transfer.NewCopier(source, target, opt), dryRun: opt.DryRun,
 		refused: make(map[images.ImageRef]error),

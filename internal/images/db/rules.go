@@ -1,7 +1,6 @@
 package db
 
 import (
-	"fmt"
 	"maps"
 	"reflect"
 	"slices"
@@ -62,16 +61,6 @@ func (e *PolicyError) Unwrap() error { return ErrDenied }
 
 // Is makes the refusal of a block match ErrBlocked.
 func (e *PolicyError) Is(target error) bool { return e.Blocked && target == ErrBlocked }
-
-// CheckDeletable returns a *PolicyError if a rule protects a tag from deletion.
-func (db *DB) CheckDeletable(repository, tag string) error {
-	rule := db.Rules().ImmutableTag(repository, tag)
-	if rule == nil {
-		return nil
-	}
-	return &PolicyError{Rule: rule.Name, Kept: true, Message: fmt.Sprintf(
-		"rule %q: tag %s:%s is immutable: neither it nor its manifest can be deleted while the rule exists", rule.Name, repository, tag)}
-}
 
 // ruleActorPrefix begins the user name that is recorded for a retention rule. It cannot collide
 // with the names of real users, which have no parentheses.

@@ -160,3 +160,14 @@ func (us Users) Names(kind UserKind) (names []string) {
 	}
 	return names
 }
+
+// ManifestBackrefs returns the manifests of a repository that refer to the blob or manifest d,
+// according to d's back-references, newest first. These manifests need not exist: they may have
+// been deleted, or their push may have failed.
+func (db *DB) ManifestBackrefs(ctx context.Context, repository string, d digest.Digest) (manifests []digest.Digest, err error) {
+	users, err := db.Users(ctx, Majority, Object{Repository: repository, Digest: d})
+	for _, name := range users.Names(ManifestUser) {
+		manifests = append(manifests, digest.Digest(name))
+	}
+	return manifests, err
+}

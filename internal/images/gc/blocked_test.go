@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 )
 
@@ -19,7 +20,7 @@ func TestBlockedImagesAreNotRestored(t *testing.T) {
 	const repository = "docker.io/library/app"
 	r, ctx := imagestest.NewRegistry(t, imagestest.NewMemStore(1)), t.Context()
 	put := func(content []byte, tags ...string) (digest.Digest, v1.Descriptor) {
-		m, err := r.PutManifest(ctx, repository, images.PutManifest{Content: content, Tags: tags, Origin: "docker.io"})
+		m, err := r.PutManifest(ctx, repository, images.PutManifest{Content: content, Tags: tags, Origin: "docker.io", Way: permit.Cache})
 		require.NoError(t, err)
 		return m.Digest, imagestest.Describe(content, m.MediaType)
 	}
@@ -38,7 +39,7 @@ func TestBlockedImagesAreNotRestored(t *testing.T) {
 		return len(list)
 	}
 	for _, d := range []digest.Digest{top, nested, image} {
-		_, err = r.RemoveImage(ctx, images.RemoveImage{Repository: repository, Digest: d})
+		_, err = imagestest.AsAdmin(r, "").RemoveImage(ctx, images.RemoveImage{Repository: repository, Digest: d})
 		require.NoError(t, err)
 	}
 	require.Zero(t, deleted())

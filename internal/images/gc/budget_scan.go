@@ -252,7 +252,7 @@ func (r *repositoryScan) readTags(ctx context.Context) error {
 			continue
 		}
 		m.matchingTags = append(m.matchingTags, t.Name)
-		m.isProtected = m.isProtected || r.db.CheckDeletable(r.repository, t.Name) != nil
+		m.isProtected = m.isProtected || r.images.Immutable(r.repository, t.Name)
 		// The repair of a wrong clock corrects the back-references, but not this time.
 		e, _ := list.Get(t.Name)
 		if set := latest(t.RankOf(t.Digest, db.TagSet(e)), importTime(t)); set.Sub(r.now) < format.MaxAhead {

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -227,7 +228,7 @@ func (c *decisionCase) decide(way string) string {
 	case "purge":
 		_, err = collector.Purge(ctx, gc.Purge{Repository: "r", Digest: c.target, By: images.ByPurge})
 	case "evict", "evict now":
-		err = collector.Evict(ctx, gc.Eviction{Repository: "r", Digest: c.image, By: "cache", SkipTrash: way == "evict now", MirroredAt: func(digest.Digest) format.Timestamp { return 0 }})
+		err = collector.Evict(ctx, gc.Eviction{Repository: "r", Digest: c.image, Gate: c.Gate(permit.Actor{Way: permit.Eviction, Name: "cache"}), SkipTrash: way == "evict now", MirroredAt: func(digest.Digest) format.Timestamp { return 0 }})
 	case "request":
 		if c.object == "orphan" {
 			err = imagestest.DeleteManifest(ctx, c, "r", c.target, "")

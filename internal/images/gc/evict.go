@@ -6,6 +6,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -14,7 +15,7 @@ import (
 type Eviction struct {
 	Repository string
 	Digest     digest.Digest
-	By         string // the user name that tag histories record for the eviction
+	Gate       *images.Gate // for the way permit.Eviction
 	// SkipTrash removes content immediately instead of moving it to the trash. Reads of that
 	// content that are in progress then fail.
 	SkipTrash bool
@@ -27,14 +28,15 @@ type Eviction struct {
 var ErrPushed = errors.New("a client has pushed the mirrored manifest")
 
 // Evict permanently removes a manifest from the pull-through cache, together with the blobs that
-// nothing else needs. Unlike Purge, it ignores the rules that protect tags, and never removes
-// content that a client has pushed. It fails with ErrPushed if a client has pushed the manifest,
-// and with *images.InUseError while an index lists it.
+// nothing else needs. Unlike Purge, it never removes content that a client has pushed. It fails
+// with ErrPushed if a client has pushed the manifest, with images.ErrRunning, and with
+// *images.InUseError while an index lists it.
 //
 // The caller must first call store.Records.VerifyBalanced, because a record that is being
 // rebalanced between nodes could look missing.
 func (c *Collector) Evict(ctx context.Context, e Eviction) error {
-	p := &purge{collection: c.newCollection(evicting), repository: e.Repository, by: e.By, mirroredAt: e.MirroredAt}
+	p := &purge{collection: c.newCollection(evicting), repository: e.Repository, mirroredAt: e.MirroredAt}
+	p.gate = e.Gate
 	if e.SkipTrash {
 		p.mode = evictingNow
 	}
@@ -48,8 +50,8 @@ func (c *Collector) Evict(ctx context.Context, e Eviction) error {
 	return p.blobs(ctx, parts.Blobs)
 }
 
-// deleteMirrored deletes a mirrored manifest with its tags, even if rules protect them.
-func (p *purge) deleteMirrored(ctx context.Context, d digest.Digest, _ *format.Record) error {
+// deleteMirrored deletes a mirrored manifest with its tags.
+func (p *purge) deleteMirrored(ctx context.Context, image *images.ManifestPermit, d digest.Digest, _ *format.Record) error {
 	return p.db.Retry(ctx, "delete manifest "+p.repository+"@"+string(d), func(format.Timestamp) error {
 		rec, err := p.records.Read(ctx, db.ManifestKey(p.repository, d))
 		if err != nil {
@@ -61,7 +63,7 @@ func (p *purge) deleteMirrored(ctx context.Context, d digest.Digest, _ *format.R
 		if !p.mode.mayErase(rec) {
 			return ErrPushed
 		}
-		return p.images.DeleteUnless(ctx, p.repository, d, rec, p.by, func(string) error { return nil })
+		return image.DeleteUnless(ctx, rec, images.AnyTag)
 	})
 }
 

@@ -55,7 +55,7 @@ var freeSpace = map[string]func(t *testing.T, s *images.Store, m *db.Manifest, b
 		return s.CancelUpload(t.Context(), "r", upload)
 	},
 	"remove repository": func(t *testing.T, s *images.Store, _ *db.Manifest, _ digest.Digest, _ string) error {
-		_, err := s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+		_, err := imagestest.AsAdmin(s, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 		return err
 	},
 	"purge": func(t *testing.T, s *images.Store, m *db.Manifest, _ digest.Digest, _ string) error {

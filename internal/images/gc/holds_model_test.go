@@ -407,10 +407,10 @@ func (h *holdsHistory) removeTag() {
 		return
 	}
 	request := images.RemoveImage{Repository: "r", Tag: tags[h.random.IntN(len(tags))], DryRun: true}
-	dry, err := h.RemoveImage(h.T.Context(), request)
+	dry, err := imagestest.AsAdmin(h, "").RemoveImage(h.T.Context(), request)
 	require.NoError(h.T, err)
 	request.DryRun = false
-	done, err := h.RemoveImage(h.T.Context(), request)
+	done, err := imagestest.AsAdmin(h, "").RemoveImage(h.T.Context(), request)
 	require.NoError(h.T, err)
 	require.Equal(h.T, dry, done)
 	h.T.Logf("rm %.20s: %+v", request.Tag, done)

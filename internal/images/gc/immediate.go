@@ -66,7 +66,7 @@ func (r *collection) collectNow(ctx context.Context) error {
 }
 
 func (r *collection) newPurge(repository string) *purge {
-	return &purge{collection: r, repository: repository, by: db.ByReview}
+	return &purge{collection: r, repository: repository}
 }
 
 // eachReview is like eachBatch, but passes the reviews one by one.

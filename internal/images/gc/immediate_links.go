@@ -9,7 +9,6 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -73,14 +72,12 @@ func (r *collection) removeConcurrently(ctx context.Context, reviews []db.Review
 	}
 	var workers sync.WaitGroup
 	for n := range linkWorkers {
-		worker := *r
-		worker.running = running.Guard{} // the only part of a collection that removeLink changes
 		workers.Go(func() {
 			for i, review := range reviews {
 				if workerOf[review.Digest] != n {
 					continue
 				}
-				removals[i] = worker.removeLink(ctx, review)
+				removals[i] = r.removeLink(ctx, review)
 				if removals[i].err != nil {
 					return
 				}

@@ -71,7 +71,7 @@ func TestRemovedRepositoryWhosePushIsRepeated(t *testing.T) {
 			imagestest.PutImage(t, a.Store, "r", 1)
 			imagestest.PutImage(t, a.Store, "r", 3, "new")
 		})
-		_, err := s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+		_, err := imagestest.AsAdmin(s, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 		require.NoError(t, err, "after %d operations", at)
 		storage.Interrupt(math.MaxInt64, nil)
 		require.NoError(t, s.Records().Close())

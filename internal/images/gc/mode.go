@@ -89,7 +89,7 @@ func (r *collection) spared(ctx context.Context, repository string, d digest.Dig
 	if r.mode == purging || !db.Restorable(rec) {
 		return false, nil
 	}
-	runs, err := r.running.ProtectsDeleted(ctx, r.images, repository, d, rec)
+	runs, err := r.gate.SparesDeleted(ctx, repository, d, rec)
 	if err != nil {
 		return false, err
 	}

@@ -65,7 +65,7 @@ func (r *retainer) reportExpiredTags(ctx context.Context) error {
 		return err
 	}
 	for _, e := range expired {
-		runs, err := r.running.Protects(ctx, r.images, r.repository, e.Digest)
+		runs, err := r.gate().Spares(ctx, r.repository, e.Digest)
 		if err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func (r *retainer) noteDigestTags(ctx context.Context, expired []Expired, others
 }
 
 // canOmitDeletion reports whether a preview's result is the same if it does not try to delete a
-// manifest. That is true if the manifest keeps no other one, as a child or as an attachment.
+// manifest. That is true if the gate permits it, and it keeps no child and no attachment.
 func (r *retainer) canOmitDeletion(ctx context.Context, d digest.Digest, rec *format.Record) (bool, error) {
 	if !r.onlyReports || slices.ContainsFunc(images.AttachedTags(d), r.tagList.Has) {
 		return false, nil
@@ -122,7 +122,11 @@ func (r *retainer) canOmitDeletion(ctx context.Context, d digest.Digest, rec *fo
 		return false, nil
 	}
 	referrers, err := r.records.SalvageList(ctx, db.ReferrersList(r.repository, d))
-	return err == nil && referrers.Empty(), err
+	if err != nil {
+		return false, err
+	}
+	runs, err := r.gate().Spares(ctx, r.repository, d)
+	return err == nil && !runs && referrers.Empty(), err
 }
 
 // each calls apply for the repositories that have rules, and collects what it reports or defers.

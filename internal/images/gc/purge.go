@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -97,13 +98,11 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 	if err := c.records.VerifyBalanced(ctx); err != nil {
 		return done, fmt.Errorf("purge: %w", err)
 	}
-	if err := c.images.RequireTeamRules(ctx, request.Repository, false); err != nil {
-		return done, err
-	}
 	p := &imagePurge{
-		purge:  &purge{collection: c.newCollection(purging), repository: request.Repository, by: request.By},
+		purge:  &purge{collection: c.newCollection(purging), repository: request.Repository},
 		erased: request.Erased, purged: make(map[digest.Digest]bool), ignoredTags: make(map[string]bool),
 	}
+	p.gate = c.images.Gate(permit.Actor{Way: permit.Purge, Name: request.By})
 	err = p.manifestOrBlob(ctx, request.Digest)
 	if err == nil || errors.Is(err, ErrPushInProgress) {
 		err = errors.Join(err, p.findCopies(ctx))
@@ -116,13 +115,12 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 type purge struct {
 	*collection
 	repository string
-	by         string
 	mirroredAt func(blob digest.Digest) format.Timestamp // only for an eviction
 	result     Purged
 }
 
 // A manifestDeleter deletes the existing version rec of a manifest, with its tags.
-type manifestDeleter func(ctx context.Context, d digest.Digest, rec *format.Record) error
+type manifestDeleter func(ctx context.Context, image *images.ManifestPermit, d digest.Digest, rec *format.Record) error
 
 // manifest erases a manifest, and returns its parts. The result is nil if the manifest has no
 // content. If the manifest is pushed again concurrently, the erasure starts over.
@@ -161,14 +159,18 @@ func hasContent(manifest *format.Record) bool { return db.Visible(manifest) || d
 // eraseManifest deletes a manifest with its tags, and erases its record. It fails with
 // db.ErrConflict if the manifest was pushed again.
 func (p *purge) eraseManifest(ctx context.Context, d digest.Digest, rec *format.Record, parts *Parts, deleteIt manifestDeleter) error {
-	tags, err := p.tagsToDelete(ctx, d)
+	image, err := p.gate.PermitManifest(ctx, p.repository, d)
+	if err != nil {
+		return err
+	}
+	tags, err := p.tagsToDelete(ctx, image, d)
 	if err != nil {
 		return err
 	}
 	if db.Restorable(rec) {
-		err = p.images.FinishDeletion(ctx, p.repository, d, rec, p.by)
+		err = image.Finish(ctx, rec)
 	} else {
-		err = deleteIt(ctx, d, rec)
+		err = deleteIt(ctx, image, d, rec)
 	}
 	if err != nil && !errors.Is(err, images.ErrManifestUnknown) {
 		return err
@@ -225,7 +227,7 @@ func (p *purge) addLateTags(ctx context.Context, d digest.Digest, deleted *forma
 
 // tagsToDelete returns a manifest's tags and attached tags. It fails if an index or an immutable
 // tag keeps the manifest.
-func (p *purge) tagsToDelete(ctx context.Context, d digest.Digest) ([]string, error) {
+func (p *purge) tagsToDelete(ctx context.Context, image *images.ManifestPermit, d digest.Digest) ([]string, error) {
 	u, err := p.db.ManifestUses(ctx, p.repository, d)
 	if err != nil {
 		return nil, err
@@ -237,10 +239,8 @@ func (p *purge) tagsToDelete(ctx context.Context, d digest.Digest) ([]string, er
 	if err != nil {
 		return nil, err
 	}
-	for _, tag := range tags {
-		if err := p.db.CheckDeletable(p.repository, tag); err != nil && !p.mode.evicts() {
-			return nil, err
-		}
+	if err := image.CheckTags(ctx, tags...); err != nil {
+		return nil, err
 	}
 	for _, name := range images.AttachedTags(d) {
 		t, err := p.db.ReadTag(ctx, p.repository, name)

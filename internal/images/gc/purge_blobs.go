@@ -157,11 +157,11 @@ func (p *purge) markPurged(ctx context.Context, key string) error {
 	}
 	// Only an operator's mark stops an import, so it replaces any other mark.
 	by, isMarked := rec.Attrs[db.AttrPurged]
-	replacesMark := p.by == images.ByPurge && string(by) != images.ByPurge
+	replacesMark := p.gate.Actor().Name == images.ByPurge && string(by) != images.ByPurge
 	if isMarked && !replacesMark {
 		return nil
 	}
-	marked := purgedBy(rec, p.by)
+	marked := purgedBy(rec, p.gate.Actor().Name)
 	marked.Timestamp = rec.Timestamp.Step(db.StepPurged)
 	if err := p.images.ListPurge(ctx, marked); err != nil {
 		return err

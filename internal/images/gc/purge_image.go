@@ -86,8 +86,8 @@ func (p *imagePurge) manifestOrBlob(ctx context.Context, d digest.Digest) error 
 	return p.image(ctx, d, parts)
 }
 
-func (p *imagePurge) deleteRequested(ctx context.Context, d digest.Digest, _ *format.Record) error {
-	wasPinned, err := p.images.DeleteManifestForPurge(ctx, p.repository, d, p.by)
+func (p *imagePurge) deleteRequested(ctx context.Context, image *images.ManifestPermit, _ digest.Digest, _ *format.Record) error {
+	wasPinned, err := image.DeleteDespitePushes(ctx)
 	p.result.UnfinishedPush = p.result.UnfinishedPush || wasPinned
 	return err
 }
@@ -253,10 +253,10 @@ func (p *imagePurge) explainHolder(m dependent, rec *format.Record, holder strin
 }
 
 // deleteDependent refuses to delete a manifest that has just received a tag of its own.
-func (p *imagePurge) deleteDependent(ctx context.Context, d digest.Digest, rec *format.Record) error {
-	return p.images.DeleteUnless(ctx, p.repository, d, rec, p.by, func(tag string) error {
+func (p *imagePurge) deleteDependent(ctx context.Context, image *images.ManifestPermit, d digest.Digest, rec *format.Record) error {
+	return image.DeleteUnless(ctx, rec, func(tag string) error {
 		if p.ignoredTags[tag] || tag == images.DigestTag(d) {
-			return p.db.CheckDeletable(p.repository, tag)
+			return nil
 		}
 		return &images.InUseError{Digest: d, User: tag}
 	})

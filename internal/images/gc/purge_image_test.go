@@ -139,7 +139,7 @@ func TestEndedRequestDelaysNoRemoval(t *testing.T) {
 				}
 				request(t, s)
 				if strings.HasSuffix(variant, "removal") {
-					_, err := s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+					_, err := imagestest.AsAdmin(s, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 					require.NoError(t, err)
 					require.NoError(t, s.DeleteBlob(t.Context(), "r", d))
 					return

@@ -64,7 +64,7 @@ func TestFreeQuota(t *testing.T) {
 		for _, blob := range other.Document().Blobs() {
 			require.NoError(t, a.DeleteBlob(t.Context(), "other", blob.Digest))
 		}
-		_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "team/app"})
+		_, err = imagestest.AsAdmin(a, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "team/app"})
 		require.NoError(t, err)
 		require.ErrorContains(t, push(), "Free space")
 		require.Greater(t, used(), int64(2200), "although the repository has left the catalog")

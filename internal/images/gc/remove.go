@@ -85,7 +85,7 @@ func (r *collection) remove(ctx context.Context, rec *format.Record) error {
 // erase replaces a record with a tombstone that is marked as purged. Unless the mode uses the
 // trash, it destroys the content at once.
 func (p *purge) erase(ctx context.Context, rec, tombstone *format.Record) error {
-	gone := purgedBy(tombstone, p.by)
+	gone := purgedBy(tombstone, p.gate.Actor().Name)
 	if err := p.images.ListPurge(ctx, gone); err != nil {
 		return err
 	}

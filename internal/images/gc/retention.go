@@ -15,7 +15,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/withdrawn"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -32,6 +31,7 @@ type Expired struct {
 	NotBefore  time.Time     `json:"not_before,omitzero"` // the earliest time of a deletion that only waits for a timer
 
 	isOfTeam bool // only a team's rules expire the tag
+	isUnused bool // a pull would have saved the image
 }
 
 // IsDeferred reports whether the deletion only waits for a timer. Only dry runs report such
@@ -122,7 +122,6 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 	if !c.mayHaveRules() {
 		return nil
 	}
-	rules := c.db.Rules()
 	if err := c.records.CheckComplete(ctx); err != nil {
 		return err
 	}
@@ -150,12 +149,8 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 	var deferred []Expired
 	measured := make(budgets)
 	for e := range repositories.All() {
-		of, team := rules.Retained(e.Name), teams.of(e.Name)
-		if len(of) == 0 && team == nil {
-			continue
-		}
-		r := &retainer{Collector: c, repository: e.Name, rules: of, team: team, budgets: measured, report: report, now: c.opt.Now(), downSince: downSince, vanished: vanished}
-		if err := r.run(ctx); err != nil {
+		r := &retainer{Collector: c, repository: e.Name, team: teams.of(e.Name), budgets: measured, report: report, downSince: downSince, vanished: vanished}
+		if err := r.runWithCurrentRules(ctx); err != nil {
 			err = fmt.Errorf("retention in %s: %w", e.Name, err)
 			if skips.Tolerate(err) != nil {
 				return err
@@ -199,8 +194,9 @@ type retainer struct {
 	promoted   time.Time // zero unless the repository is promoted
 	tagList    *store.List
 	pulled     *images.PullTimes
-	tags       map[string]*candidate // the candidates, by tag name
-	running    running.Guard
+	tags       map[string]*candidate    // the candidates, by tag name
+	runGate    *images.Gate             // nil until the first call of gate
+	policy     *policy.Rules            // the source of rules; nil in a preview
 	vanished   map[images.ImageRef]bool // the result of vanishedImages
 	// onlyReports means that this is a preview in which neither a budget nor a rule for untagged
 	// manifests reads what the deletions of tags have changed.
@@ -287,7 +283,7 @@ const maxConcurrentTags = 16
 // so these do not count towards the number of newest tags that a rule keeps.
 func (r *retainer) mayDelete(tag string) bool {
 	applies := slices.ContainsFunc(r.rules, func(rule *policy.Retention) bool { return rule.AppliesTo(tag) })
-	return applies && images.AttachedTo(tag) == "" && r.db.CheckDeletable(r.repository, tag) == nil
+	return applies && images.AttachedTo(tag) == "" && !r.images.Immutable(r.repository, tag)
 }
 
 // hasOldTag reports whether any tag is old enough to expire. If not, their ranks do not matter.
@@ -390,6 +386,7 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 			}
 		}
 		deletion := Expired{Repository: r.repository, Tag: e.Name, Digest: c.Digest, Rule: e.Rule, Why: e.Why}
+		deletion.isUnused = e.Pulled > 0 || len(e.OverBudget) > 0
 		due := r.starts
 		due = latest(due, r.budgetsWaitUntil(c.Digest, func(rule *policy.Retention) bool { return rule.AppliesTo(e.Name) }))
 		// The measurement ignores the arrival of a dated tag, which would displace all others.
@@ -432,7 +429,7 @@ func (r *retainer) spares(ctx context.Context, d digest.Digest) (bool, error) {
 	if r.vanished[images.ImageRef{Repository: r.repository, Digest: d}] {
 		return true, nil
 	}
-	return r.running.Protects(ctx, r.images, r.repository, d)
+	return r.gate().Spares(ctx, r.repository, d)
 }
 
 // unusedFor returns how long clients have not used an image, without a recent downtime.

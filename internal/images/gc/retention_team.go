@@ -191,7 +191,7 @@ func (r *retainer) previewTeam(ctx context.Context, report func(e Expired, isKep
 	}
 	expiresAnyway := tagsOf(configured, r.deferred)
 	for _, e := range ofTeam {
-		runs, err := r.running.Protects(ctx, r.images, r.repository, e.Digest)
+		runs, err := r.gate().Spares(ctx, r.repository, e.Digest)
 		if err != nil {
 			return err
 		}

@@ -96,7 +96,7 @@ func TestRetentionOfTags(t *testing.T) {
 		imagestest.PutImage(t, a.Store, "ci/other", uint64(9-i), fmt.Sprint("n", i+1))
 		a.Advance(time.Minute)
 	}
-	_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "ci/other"})
+	_, err = imagestest.AsAdmin(a, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "ci/other"})
 	require.NoError(t, err)
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "ci/other"})
 	require.NoError(t, err)
@@ -267,7 +267,7 @@ func TestDigestTagGoesWithItsImage(t *testing.T) {
 	for _, remove := range []func(*imagestest.Registry){
 		func(a *imagestest.Registry) { require.Equal(t, []string{"v1"}, a.Retain()) },
 		func(a *imagestest.Registry) {
-			_, err := a.RemoveImage(t.Context(), images.RemoveImage{Repository: "r", Tag: "v1"})
+			_, err := imagestest.AsAdmin(a, "").RemoveImage(t.Context(), images.RemoveImage{Repository: "r", Tag: "v1"})
 			require.NoError(t, err)
 		},
 	} {

@@ -211,7 +211,7 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 		return nil
 	}
 
-	e := Expired{Repository: p.repository, Digest: d, Rule: p.rule.Name}
+	e := Expired{Repository: p.repository, Digest: d, Rule: p.rule.Name, isUnused: true}
 	waitsUntil := p.budgetsWaitUntil(d, func(rule *policy.Retention) bool { return rule.Untagged > 0 })
 	if overBudget != "" { // The measurement ignores the arrival of an imported image.
 		waitsUntil = latest(waitsUntil, m.Pushed.Add(recentUse))
@@ -222,7 +222,11 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	}
 	e.Why = fmt.Sprintf("untagged for %s, limit %s", policy.Days(p.now.Sub(latest(pushed, pulled, lostTag))), policy.Days(period))
 	e.Why += overBudget + digestTagNote(h)
-	return p.deleteUnlessRunning(ctx, e, rec)
+	deleted, err := p.deleteUnlessUsed(ctx, rec, []Expired{e})
+	if deleted {
+		p.report(e)
+	}
+	return err
 }
 
 // checkBudgets reports whether the budget of some rule still has room for a manifest. Otherwise, it
@@ -276,21 +280,6 @@ func (p *untaggedPass) lostLastTag(d digest.Digest, rec *format.Record, h images
 		return sighted
 	}
 	return lastTagChange
-}
-
-func (p *untaggedPass) deleteUnlessRunning(ctx context.Context, e Expired, rec *format.Record) error {
-	runs, err := p.running.Protects(ctx, p.images, p.repository, e.Digest)
-	if err != nil {
-		return err
-	}
-	if runs {
-		return nil
-	}
-	deleted, err := p.deleteUnlessUsed(ctx, e.Digest, rec, e.User(), nil)
-	if deleted {
-		p.report(e)
-	}
-	return err
 }
 
 func (p *untaggedPass) storeSightings(ctx context.Context) error {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -88,15 +89,7 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 			return err
 		}
 		if interrupted {
-			err := r.images.DeleteVersion(ctx, review.Repository, review.Digest, rec, by)
-			if isRefusal(err) {
-				return nil
-			}
-			if err != nil {
-				return err
-			}
-			r.countDeletion(review)
-			return nil
+			return r.resumeDeletion(ctx, review, rec, by)
 		}
 	}
 	needed, later, err := r.manifestNeeded(ctx, review, rec)
@@ -111,10 +104,36 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 	return r.deleteOrphan(ctx, review, rec)
 }
 
+// permitCompletion permits the rest of a deletion that the named user has begun.
+func (r *collection) permitCompletion(ctx context.Context, review db.Review, by string) (*images.ManifestPermit, error) {
+	return r.gate.As(permit.Actor{Way: permit.Completion, Name: by}).PermitManifest(ctx, review.Repository, review.Digest)
+}
+
+// resumeDeletion deletes a manifest of which an interrupted deletion has removed some tags.
+func (r *collection) resumeDeletion(ctx context.Context, review db.Review, rec *format.Record, by string) error {
+	begun, err := r.permitCompletion(ctx, review, by)
+	if err == nil {
+		err = begun.DeleteUnless(ctx, rec, images.AnyTag)
+	}
+	if isRefusal(err) {
+		return nil
+	}
+	if err == nil {
+		r.countDeletion(review)
+	}
+	return err
+}
+
 // deleteOrphan deletes an orphan, and then reviews its own children and attachments. They share its
 // restore period, so that nesting does not multiply the wait.
 func (r *collection) deleteOrphan(ctx context.Context, review db.Review, rec *format.Record) error {
-	err := r.images.DeleteUntagged(ctx, review.Repository, review.Digest, rec, db.ByReview)
+	orphan, err := r.gate.PermitManifest(ctx, review.Repository, review.Digest)
+	if errors.Is(err, images.ErrRunning) {
+		return r.postpone(ctx, review)
+	}
+	if err == nil {
+		err = orphan.DeleteUntagged(ctx, rec)
+	}
 	if isRefusal(err) {
 		return nil
 	}
@@ -161,7 +180,7 @@ func (r *collection) reviewDependents(ctx context.Context, parent db.Review) err
 // isRefusal reports whether a deletion failed because the manifest is in use again, or is protected
 // by a rule.
 func isRefusal(err error) bool {
-	return errors.As(err, new(*images.InUseError)) || errors.As(err, new(*db.PolicyError))
+	return errors.As(err, new(*images.InUseError)) || errors.As(err, new(*db.PolicyError)) || errors.Is(err, images.ErrRunning)
 }
 
 func (r *collection) countDeletion(review db.Review) {
@@ -209,7 +228,7 @@ func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *
 			return false, true, nil
 		}
 	}
-	runs, err := r.running.Protects(ctx, r.images, review.Repository, review.Digest)
+	runs, err := r.gate.Spares(ctx, review.Repository, review.Digest)
 	if err != nil {
 		return false, false, err
 	}
@@ -250,7 +269,11 @@ func (r *collection) eraseDeleted(ctx context.Context, review db.Review, rec *fo
 		// Do not report the manifest as kept here, because Collector.Pending does that.
 		return r.reschedule(ctx, review)
 	}
-	if err := r.images.FinishDeletion(ctx, review.Repository, review.Digest, rec, db.ByReview); err != nil {
+	begun, err := r.permitCompletion(ctx, review, db.ByReview)
+	if err != nil {
+		return err
+	}
+	if err := begun.Finish(ctx, rec); err != nil {
 		return err
 	}
 	referrers, err := r.scheduleReferrers(ctx, review.Repository, review.Digest)

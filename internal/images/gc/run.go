@@ -11,8 +11,9 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -104,7 +105,7 @@ type collection struct {
 	// removedManifests holds the keys of the manifests that were already reported as removed, so
 	// that none is reported twice. Only immediate runs need it.
 	removedManifests map[string]bool
-	running          running.Guard
+	gate             *images.Gate
 	usedBlobs        usedBlobs // nil until collectNow runs
 	// deletedOrphans holds the timestamp of each deletion by deleteOrphan, by the manifest's key.
 	deletedOrphans map[string]format.Timestamp
@@ -124,6 +125,7 @@ type collection struct {
 func (c *Collector) newCollection(m mode) *collection {
 	return &collection{
 		Collector: c, mode: m, finalMode: m, now: c.opt.Now(),
+		gate: c.images.Gate(permit.Actor{Way: permit.Collection, Name: db.ByReview}),
 		seen: make(map[string]bool), removedManifests: make(map[string]bool),
 	}
 }

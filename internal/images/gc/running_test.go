@@ -315,7 +315,7 @@ func TestDeletedRunningImageStaysRestorable(t *testing.T) {
 					if removed == "image" {
 						err = imagestest.DeleteManifest(t.Context(), a, "r", index.Digest, "anna")
 					} else {
-						_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r", By: "anna"})
+						_, err = imagestest.AsAdmin(a, "anna").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 					}
 					require.NoError(t, err)
 					a.Pass(imagestest.Long)

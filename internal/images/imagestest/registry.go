@@ -102,15 +102,15 @@ func (a *Registry) EveryKind(round int) {
 
 	gone := PutImage(t, a.Store, "gone", seed+9, "1", "2")
 	a.Attach("gone", gone.Digest, seed+10)
-	require.NoError(t, a.DeleteManifest(ctx, "gone", gone.Digest, ""))
-	require.NoError(t, a.DeleteTag(ctx, "app", "two", ""))
+	require.NoError(t, DeleteManifest(ctx, a, "gone", gone.Digest, ""))
+	require.NoError(t, DeleteTag(ctx, a, "app", "two", ""))
 	unused := PutBlob(t, a.Store, "app", Random(70_000, seed+11))
 	_, err := a.Mount(ctx, "mounted", "app", unused.Digest, "")
 	require.NoError(t, err)
 	free := PutBlob(t, a.Store, "app", Random(700, seed+12))
 	require.NoError(t, a.DeleteBlob(ctx, "app", free.Digest))
 	if round%2 == 1 {
-		_, err = a.RemoveRepository(ctx, images.RemoveRepository{Repository: "windows/app"})
+		_, err = AsAdmin(a, "").RemoveRepository(ctx, images.RemoveRepository{Repository: "windows/app"})
 		require.NoError(t, err)
 	}
 	_, err = a.Append(ctx, "app", images.NewUploadID(), 0, "", bytes.NewReader(Random(100_000, seed+13)))

@@ -7,8 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running/runlist"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -20,68 +23,6 @@ const (
 	// enough for an environment that is reported once a day.
 	StaleAfter = 48 * time.Hour
 )
-
-// state says why an entry is kept. Its image is in the last report (listed), is missing from that
-// report but may still run (unconfirmed), or has stopped running and is kept for a rollback
-// (departed). The numbers are stored, so they must not change.
-type state uint64
-
-const (
-	listed      state = 0
-	unconfirmed state = 1
-	departed    state = 2
-)
-
-func (s state) String() string {
-	switch s {
-	case unconfirmed:
-		return "unconfirmed"
-	case departed:
-		return "departed"
-	default:
-		return "running"
-	}
-}
-
-// separator joins the repository, the reference, and the environment in the name of an entry. It
-// occurs in none of them, and sorts before all of their characters, so entries are sorted by
-// repository first.
-const separator = " "
-
-// entry records that a tag or digest runs, or recently ran, in one environment, such as a
-// Kubernetes cluster.
-type entry struct {
-	repository, reference, environment string
-	state                              state
-	since                              format.Timestamp
-	existed                            bool // a report has found the image in the registry
-}
-
-// existedMark is the stored Value of an entry whose image has existed.
-const existedMark = "e"
-
-func (e entry) image() Image { return Image{e.repository, e.reference} }
-
-func (e entry) name() string {
-	return e.repository + separator + e.reference + separator + e.environment
-}
-
-// in returns the stored form of e in the state s, with the timestamp ts. It ignores e.state and
-// e.since.
-func (e entry) in(s state, ts format.Timestamp) format.ListEntry {
-	added := format.Add(e.name(), ts)
-	added.Size = uint64(s)
-	if e.existed {
-		added.Value = []byte(existedMark)
-	}
-	return added
-}
-
-// runs reports whether the image is presumed to run, rather than only kept for a rollback.
-func (e entry) runs() bool { return e.state != departed }
-
-// isDigest distinguishes a digest from a tag, which cannot contain a colon.
-func isDigest(reference string) bool { return strings.Contains(reference, ":") }
 
 // List holds the images that run in each environment (such as a Kubernetes cluster), as of the time
 // at which it was read. A nil List is empty.
@@ -102,69 +43,50 @@ func Read(ctx context.Context, s *images.Store) (*List, error) {
 // Empty reports whether the list has no entries, so that no image is known to run anywhere.
 func (l *List) Empty() bool { return l == nil || l.list.Len() == 0 }
 
-// Damaged reports whether the stored list is corrupted. Guard.Protects then reports every image as
-// protected, because entries may have been lost.
+// Damaged reports whether the stored list is corrupted. Every image then counts as running,
+// because entries may have been lost.
 func (l *List) Damaged() bool { return l != nil && l.list.Damaged() }
 
-// withPrefix yields the list entries whose names begin with a prefix, in order.
+// withPrefix yields the stored entries whose names begin with a prefix, in order.
 func (l *List) withPrefix(prefix string) iter.Seq[format.ListEntry] {
-	return func(yield func(format.ListEntry) bool) {
-		if l.Empty() {
-			return
-		}
-		after := prefix
-		// Most prefixes match nothing, so begin with a small page.
-		for size := 1; ; size = min(4*size, 1024) {
-			page, more := l.list.Page(after, size, nil)
-			for _, e := range page {
-				if !strings.HasPrefix(e.Name, prefix) || !yield(e) {
-					return
-				}
-				after = e.Name
-			}
-			if !more {
-				return
-			}
-		}
-	}
+	return runlist.WithPrefix(l.stored(), prefix)
 }
 
-// entries decodes and yields the entries whose names begin with prefix. It yields only the entries
-// for tags and digests, and skips the environments' headers.
-func (l *List) entries(prefix string) iter.Seq[entry] {
-	return func(yield func(entry) bool) {
-		for e := range l.withPrefix(prefix) {
-			repository, rest, _ := strings.Cut(e.Name, separator)
-			reference, environment, _ := strings.Cut(rest, separator)
-			if repository != "" && !yield(entry{repository, reference, environment, state(e.Size), e.Timestamp, string(e.Value) == existedMark}) {
-				return
-			}
-		}
-	}
+// entries yields the tags and digests whose names begin with a prefix.
+func (l *List) entries(prefix string) iter.Seq[runlist.Entry] {
+	return runlist.Entries(l.stored(), prefix)
 }
 
-// Where returns the sorted environments that run exactly this tag or digest. It does no I/O.
-func (l *List) Where(repository, reference string) (environments []string) {
-	if l.Empty() {
+func (l *List) stored() *store.List {
+	if l == nil {
 		return nil
 	}
-	for e := range l.entries(repository + separator + reference + separator) {
-		if e.runs() {
-			environments = append(environments, e.environment)
-		}
+	return l.list
+}
+
+func imageOf(e runlist.Entry) Image { return Image{e.Repository, e.Reference} }
+
+// Where returns the sorted environments that run exactly this tag or digest. It does no I/O.
+func (l *List) Where(repository, reference string) []string {
+	if reference == "" {
+		return nil
 	}
-	return environments
+	return runlist.Where(l.stored(), repository, reference)
 }
 
 // WhereAny returns the sorted environments that run any image of a repository. It does no I/O.
-func (l *List) WhereAny(repository string) (environments []string) {
-	for e := range l.entries(repository + separator) {
-		if e.runs() {
-			environments = append(environments, e.environment)
-		}
+func (l *List) WhereAny(repository string) []string { return runlist.Where(l.stored(), repository, "") }
+
+// Images maps each running manifest of a repository to the sorted environments that run it. A
+// manifest runs if its digest or one of its tags was reported. The indexes that list such a
+// manifest also count as running, and so do the platform manifests of a reported index. The result
+// may include deleted manifests. Images costs a few reads for each running image, and no read if
+// the repository has no running image.
+func (l *List) Images(ctx context.Context, repository string) (map[digest.Digest][]string, error) {
+	if l.Empty() {
+		return map[digest.Digest][]string{}, nil
 	}
-	slices.Sort(environments)
-	return slices.Compact(environments)
+	return runlist.Resolve(ctx, l.images.DB(), l.list, repository, runlist.Entry.Runs)
 }
 
 // Protects reports whether any environment runs exactly this tag or digest, or keeps it for a
@@ -173,7 +95,7 @@ func (l *List) Protects(repository, reference string) bool {
 	if l.Empty() {
 		return false
 	}
-	for range l.entries(repository + separator + reference + separator) {
+	for range l.entries(repository + runlist.Separator + reference + runlist.Separator) {
 		return true
 	}
 	return false
@@ -182,8 +104,8 @@ func (l *List) Protects(repository, reference string) bool {
 // Repositories returns the sorted repositories that have running images. It does no I/O.
 func (l *List) Repositories() (names []string) {
 	for e := range l.entries("") {
-		if e.runs() {
-			names = append(names, e.repository)
+		if e.Runs() {
+			names = append(names, e.Repository)
 		}
 	}
 	return slices.Compact(names)
@@ -213,8 +135,8 @@ type Environment struct {
 func (l *List) Environments() []Environment {
 	all := []Environment{}
 	positions := make(map[string]int)
-	for e := range l.withPrefix(separator) {
-		name, reported := strings.TrimPrefix(e.Name, separator), e.Timestamp.Time()
+	for e := range l.withPrefix(runlist.Separator) {
+		name, reported := strings.TrimPrefix(e.Name, runlist.Separator), e.Timestamp.Time()
 		positions[name] = len(all)
 		all = append(all, Environment{
 			Name: name, Reporter: string(e.Value), Reported: reported.UTC().Truncate(time.Second),
@@ -222,19 +144,19 @@ func (l *List) Environments() []Environment {
 		})
 	}
 	for e := range l.entries("") {
-		i, ok := positions[e.environment]
+		i, ok := positions[e.Environment]
 		if !ok {
 			// The list is damaged: this entry's environment has no header, so the time of its last
 			// report is unknown. Its entries still protect their images. Show the environment as
 			// stale, which prompts an operator to report it again or remove it.
 			i = len(all)
-			positions[e.environment] = i
-			all = append(all, Environment{Name: e.environment, Reported: e.since.Time().UTC().Truncate(time.Second), Stale: true})
+			positions[e.Environment] = i
+			all = append(all, Environment{Name: e.Environment, Reported: e.Since.Time().UTC().Truncate(time.Second), Stale: true})
 		}
-		switch e.state {
-		case unconfirmed:
+		switch e.State {
+		case runlist.Unconfirmed:
 			all[i].Unconfirmed++
-		case departed:
+		case runlist.Departed:
 			all[i].Departed++
 		default:
 			all[i].Images++
@@ -254,7 +176,7 @@ type EnvironmentImage struct {
 // ImagesOf returns the tags and digests of an environment, sorted by repository. It does no I/O.
 func (l *List) ImagesOf(environment string) (all []EnvironmentImage) {
 	for _, e := range l.entriesOf(environment) {
-		all = append(all, EnvironmentImage{Repository: e.repository, Image: e.image().String(), State: e.state.String()})
+		all = append(all, EnvironmentImage{Repository: e.Repository, Image: imageOf(e).String(), State: e.State.String()})
 	}
 	return all
 }

@@ -9,18 +9,19 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running/runlist"
 )
 
 // All returns each running tag and digest once, sorted by repository. It does no I/O.
 func (l *List) All() []Image { return l.running("") }
 
 // In returns each running tag and digest of one repository once. It does no I/O.
-func (l *List) In(repository string) []Image { return l.running(repository + separator) }
+func (l *List) In(repository string) []Image { return l.running(repository + runlist.Separator) }
 
 func (l *List) running(prefix string) (all []Image) {
 	for e := range l.entries(prefix) {
-		if e.runs() {
-			all = append(all, e.image())
+		if e.Runs() {
+			all = append(all, imageOf(e))
 		}
 	}
 	return slices.Compact(all)
@@ -46,7 +47,7 @@ type Missing struct {
 // tag, because restoring the tag also restores the manifest.
 func (l *List) FindMissing(ctx context.Context, list []Image) (missing []Missing, err error) {
 	results, manifests := make([]*Missing, len(list)), make([]digest.Digest, len(list))
-	err = concurrently(ctx, len(list), func(ctx context.Context, i int) (err error) {
+	err = runlist.Concurrently(ctx, len(list), func(ctx context.Context, i int) (err error) {
 		results[i], manifests[i], err = l.checkImage(ctx, list[i])
 		return err
 	})
@@ -59,7 +60,7 @@ func (l *List) FindMissing(ctx context.Context, list []Image) (missing []Missing
 			continue
 		}
 		missing = append(missing, *results[i])
-		if !isDigest(image.Reference) {
+		if !runlist.IsDigest(image.Reference) {
 			covered[Image{image.Repository, string(manifests[i])}.String()] = true
 		}
 	}
@@ -73,7 +74,7 @@ func (l *List) checkImage(ctx context.Context, image Image) (*Missing, digest.Di
 	d := l.images.DB()
 	m := &Missing{Image: image.String(), Existed: l.hasExisted(image)}
 	manifest := digest.Digest(image.Reference)
-	if !isDigest(image.Reference) {
+	if !runlist.IsDigest(image.Reference) {
 		t, err := d.ReadTag(ctx, image.Repository, image.Reference)
 		if err != nil {
 			return nil, "", err
@@ -81,7 +82,7 @@ func (l *List) checkImage(ctx context.Context, image Image) (*Missing, digest.Di
 		if t.Digest != "" {
 			return nil, "", nil
 		}
-		manifest = lastDigest(t)
+		manifest = runlist.LastDigest(t)
 		if manifest == "" {
 			return m, "", nil
 		}
@@ -93,7 +94,7 @@ func (l *List) checkImage(ctx context.Context, image Image) (*Missing, digest.Di
 	switch {
 	case err != nil:
 		return nil, "", err
-	case db.Visible(rec) && isDigest(image.Reference):
+	case db.Visible(rec) && runlist.IsDigest(image.Reference):
 		return nil, "", nil
 	case db.Restorable(rec):
 		m.Deleted, m.Until = rec.Mtime.Time(), l.protectedUntil()
@@ -109,8 +110,8 @@ func (l *List) checkImage(ctx context.Context, image Image) (*Missing, digest.Di
 
 // hasExisted reports whether a report of any environment has found the image in the registry.
 func (l *List) hasExisted(image Image) bool {
-	for e := range l.entries(image.Repository + separator + image.Reference + separator) {
-		if e.existed {
+	for e := range l.entries(image.Repository + runlist.Separator + image.Reference + runlist.Separator) {
+		if e.Existed {
 			return true
 		}
 	}

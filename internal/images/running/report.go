@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running/runlist"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -62,7 +63,7 @@ type Image struct {
 }
 
 func (i Image) String() string {
-	if isDigest(i.Reference) {
+	if runlist.IsDigest(i.Reference) {
 		return i.Repository + "@" + i.Reference
 	}
 	return i.Repository + ":" + i.Reference
@@ -70,14 +71,14 @@ func (i Image) String() string {
 
 // Split returns the tag and the digest of the image. Exactly one of them is "".
 func (i Image) Split() (tag string, d digest.Digest) {
-	if isDigest(i.Reference) {
+	if runlist.IsDigest(i.Reference) {
 		return "", digest.Digest(i.Reference)
 	}
 	return i.Reference, ""
 }
 
 func (i Image) check() error {
-	if isDigest(i.Reference) {
+	if runlist.IsDigest(i.Reference) {
 		return cmp.Or(images.CheckRepository(i.Repository), images.CheckDigest(digest.Digest(i.Reference)))
 	}
 	return cmp.Or(images.CheckRepository(i.Repository), images.CheckTag(i.Reference))
@@ -134,14 +135,14 @@ func Replace(ctx context.Context, s *images.Store, r Report) error {
 	suspicious := r.Partial || hasShrunk(old, reported) || hasLostDigests(old, r.Images)
 	for _, e := range old {
 		switch {
-		case reported[e.image()]:
+		case reported[imageOf(e)]:
 			growth--
-		case e.state == listed && (suspicious || r.Covers != nil && !r.Covers(e.repository)):
-			changes = append(changes, e.in(unconfirmed, now))
-		case e.state == listed:
-			changes = append(changes, e.in(departed, now))
-		case e.state == departed && now.Time().Sub(e.since.Time()) >= RollbackPeriod:
-			changes = append(changes, format.Drop(e.name(), e.since))
+		case e.State == runlist.Listed && (suspicious || r.Covers != nil && !r.Covers(e.Repository)):
+			changes = append(changes, e.In(runlist.Unconfirmed, now))
+		case e.State == runlist.Listed:
+			changes = append(changes, e.In(runlist.Departed, now))
+		case e.State == runlist.Departed && now.Time().Sub(e.Since.Time()) >= RollbackPeriod:
+			changes = append(changes, format.Drop(e.Name(), e.Since))
 			growth--
 		}
 	}
@@ -160,7 +161,7 @@ func Replace(ctx context.Context, s *images.Store, r Report) error {
 
 // newHeader returns the entry that records the last report of an environment.
 func newHeader(environment, reporter string, reported format.Timestamp) format.ListEntry {
-	header := format.Add(separator+environment, reported)
+	header := format.Add(runlist.Separator+environment, reported)
 	header.Value = []byte(reporter[:min(len(reporter), format.MaxEntryValue)])
 	return header
 }
@@ -168,20 +169,20 @@ func newHeader(environment, reporter string, reported format.Timestamp) format.L
 // additions returns the entries that must be written so that an environment lists the given images.
 func (l *List) additions(ctx context.Context, environment string, reported []Image, now format.Timestamp) ([]format.ListEntry, error) {
 	entries := make([]format.ListEntry, len(reported))
-	err := concurrently(ctx, len(reported), func(ctx context.Context, i int) error {
+	err := runlist.Concurrently(ctx, len(reported), func(ctx context.Context, i int) error {
 		image := reported[i]
-		e := entry{repository: image.Repository, reference: image.Reference, environment: environment}
-		previous, _ := l.list.Get(e.name())
-		isListed := l.list.Has(e.name()) && state(previous.Size) == listed
-		wasMarked := string(previous.Value) == existedMark
-		e.existed = wasMarked
+		e := runlist.Entry{Repository: image.Repository, Reference: image.Reference, Environment: environment}
+		previous, _ := l.list.Get(e.Name())
+		isListed := l.list.Has(e.Name()) && runlist.State(previous.Size) == runlist.Listed
+		wasMarked := string(previous.Value) == runlist.ExistedMark
+		e.Existed = wasMarked
 		if !wasMarked {
 			// An unreadable image must not fail the report. The next report looks it up again.
 			missing, _, err := l.checkImage(ctx, image)
-			e.existed = err == nil && (missing == nil || missing.Existed)
+			e.Existed = err == nil && (missing == nil || missing.Existed)
 		}
-		if !isListed || e.existed != wasMarked {
-			entries[i] = e.in(listed, now)
+		if !isListed || e.Existed != wasMarked {
+			entries[i] = e.In(runlist.Listed, now)
 		}
 		return nil
 	})
@@ -213,13 +214,13 @@ func (l *List) checkRoom(reporter string, growth int) error {
 // case if it has at most half as many repositories, or fewer than half as many tags and digests.
 // Losing exactly half of the tags and digests is normal: during a rollout, both the old and the new
 // images run, and afterwards only the new images do.
-func hasShrunk(old []entry, reported map[Image]bool) bool {
+func hasShrunk(old []runlist.Entry, reported map[Image]bool) bool {
 	references := 0
 	before, after := make(map[string]bool), make(map[string]bool)
 	for _, e := range old {
-		if e.state == listed {
+		if e.State == runlist.Listed {
 			references++
-			before[e.repository] = true
+			before[e.Repository] = true
 		}
 	}
 	for image := range reported {
@@ -230,9 +231,9 @@ func hasShrunk(old []entry, reported map[Image]bool) bool {
 
 // hasLostDigests reports whether a report has no digests although the previous report had some.
 // kubectl prints such a list if it may read the workloads, but not their pods.
-func hasLostDigests(old []entry, reported []Image) bool {
-	hadDigests := slices.ContainsFunc(old, func(e entry) bool { return e.state == listed && isDigest(e.reference) })
-	return hadDigests && !slices.ContainsFunc(reported, func(i Image) bool { return isDigest(i.Reference) })
+func hasLostDigests(old []runlist.Entry, reported []Image) bool {
+	hadDigests := slices.ContainsFunc(old, func(e runlist.Entry) bool { return e.State == runlist.Listed && runlist.IsDigest(e.Reference) })
+	return hadDigests && !slices.ContainsFunc(reported, func(i Image) bool { return runlist.IsDigest(i.Reference) })
 }
 
 // Confirm records that an environment's unconfirmed images (see Environment.Unconfirmed) no longer
@@ -246,8 +247,8 @@ func Confirm(ctx context.Context, s *images.Store, environment string) (int, err
 	now := s.DB().Records().Now()
 	var changes []format.ListEntry
 	for _, e := range l.entriesOf(environment) {
-		if e.state == unconfirmed {
-			changes = append(changes, e.in(departed, now))
+		if e.State == runlist.Unconfirmed {
+			changes = append(changes, e.In(runlist.Departed, now))
 		}
 	}
 	return len(changes), l.write(ctx, changes)
@@ -262,12 +263,12 @@ func Remove(ctx context.Context, s *images.Store, environment string) (int, erro
 	}
 	var changes []format.ListEntry
 	for _, e := range l.entriesOf(environment) {
-		changes = append(changes, format.Drop(e.name(), e.since))
+		changes = append(changes, format.Drop(e.Name(), e.Since))
 	}
 	removed := len(changes)
 	// Drop the environment's header entry last, because it names the reporter. If the removal is
 	// interrupted, the remaining entries then still belong to that reporter.
-	if header, ok := l.list.Get(separator + environment); ok {
+	if header, ok := l.list.Get(runlist.Separator + environment); ok {
 		changes = append(changes, format.Drop(header.Name, header.Timestamp))
 	}
 	return removed, l.write(ctx, changes)
@@ -275,15 +276,15 @@ func Remove(ctx context.Context, s *images.Store, environment string) (int, erro
 
 func readExisting(ctx context.Context, s *images.Store, environment string) (*List, error) {
 	l, err := Read(ctx, s)
-	if err == nil && !l.list.Has(separator+environment) && len(l.entriesOf(environment)) == 0 {
+	if err == nil && !l.list.Has(runlist.Separator+environment) && len(l.entriesOf(environment)) == 0 {
 		err = fmt.Errorf("%.110q: %w", environment, ErrUnknown)
 	}
 	return l, err
 }
 
-func (l *List) entriesOf(environment string) (entries []entry) {
+func (l *List) entriesOf(environment string) (entries []runlist.Entry) {
 	for e := range l.entries("") {
-		if e.environment == environment {
+		if e.Environment == environment {
 			entries = append(entries, e)
 		}
 	}

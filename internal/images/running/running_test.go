@@ -13,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -213,7 +214,7 @@ func TestDamagedListProtectsEveryImage(t *testing.T) {
 	l, err := running.Read(t.Context(), restarted)
 	require.NoError(t, err)
 	require.True(t, l.Damaged())
-	protected, err := new(running.Guard).Protects(t.Context(), restarted, "other", digest.FromString("any"))
+	protected, err := restarted.Gate(permit.Actor{Way: permit.Retention}).Spares(t.Context(), "other", digest.FromString("any"))
 	require.NoError(t, err)
 	require.True(t, protected)
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running/runlist"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -18,7 +19,7 @@ type Saved struct {
 	Reported    format.Timestamp `json:"reported"`
 	Repository  string           `json:"repository"`
 	Reference   string           `json:"reference"`
-	State       state            `json:"state,omitempty"`
+	State       runlist.State    `json:"state,omitempty"`
 	Since       format.Timestamp `json:"since"`
 	Existed     bool             `json:"existed,omitempty"`
 }
@@ -27,10 +28,10 @@ type Saved struct {
 func (l *List) Save() iter.Seq[Saved] {
 	return func(yield func(Saved) bool) {
 		for e := range l.entries("") {
-			header, _ := l.list.Get(separator + e.environment) // A damaged list may lack it.
+			header, _ := l.list.Get(runlist.Separator + e.Environment) // A damaged list may lack it.
 			saved := Saved{
-				Environment: e.environment, Reporter: string(header.Value), Reported: cmp.Or(header.Timestamp, e.since),
-				Repository: e.repository, Reference: e.reference, State: e.state, Since: e.since, Existed: e.existed,
+				Environment: e.Environment, Reporter: string(header.Value), Reported: cmp.Or(header.Timestamp, e.Since),
+				Repository: e.Repository, Reference: e.Reference, State: e.State, Since: e.Since, Existed: e.Existed,
 			}
 			if !yield(saved) {
 				return
@@ -55,20 +56,20 @@ func Restore(ctx context.Context, s *images.Store, saved []Saved) error {
 	var headers, additions []format.ListEntry
 	isClaimed := make(map[string]bool)
 	for _, v := range saved {
-		e := entry{repository: v.Repository, reference: v.Reference, environment: v.Environment, existed: v.Existed}
-		if err := cmp.Or(CheckName(e.environment), e.image().check()); err != nil {
+		e := runlist.Entry{Repository: v.Repository, Reference: v.Reference, Environment: v.Environment, Existed: v.Existed}
+		if err := cmp.Or(CheckName(e.Environment), imageOf(e).check()); err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalid, err)
 		}
-		header, isKnown := l.list.Get(separator + e.environment)
+		header, isKnown := l.list.Get(runlist.Separator + e.Environment)
 		if isKnown && (header.Dropped() || header.Timestamp != v.Reported) {
 			continue
 		}
-		if !isKnown && !isClaimed[e.environment] {
-			isClaimed[e.environment] = true
-			headers = append(headers, newHeader(e.environment, v.Reporter, min(v.Reported, now)))
+		if !isKnown && !isClaimed[e.Environment] {
+			isClaimed[e.Environment] = true
+			headers = append(headers, newHeader(e.Environment, v.Reporter, min(v.Reported, now)))
 		}
-		if !l.list.Has(e.name()) {
-			additions = append(additions, e.in(v.State, min(v.Since, now)))
+		if !l.list.Has(e.Name()) {
+			additions = append(additions, e.In(v.State, min(v.Since, now)))
 		}
 	}
 	if err := l.checkRoom("", len(additions)); err != nil {

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -18,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -86,7 +85,8 @@ func Delete(ctx context.Context, s *images.Store, request Request) (Result, erro
 	if err != nil {
 		return Result{}, err
 	}
-	if err := s.CheckWriter(ctx, request.Repository, request.By); err != nil {
+	gate := s.Gate(permit.Actor{Way: permit.Cleanup, Name: request.By})
+	if err := gate.CheckWritable(ctx, request.Repository); err != nil {
 		return Result{}, err
 	}
 	request.Cleanup = cmp.Or(request.Cleanup, l.Cleanup)
@@ -100,7 +100,7 @@ func Delete(ctx context.Context, s *images.Store, request Request) (Result, erro
 			selected = append(selected, image.Digest)
 		}
 	}
-	c := &cleanup{Request: request, graph: g, previewed: previewed.Time()}
+	c := &cleanup{Request: request, graph: g, gate: gate, previewed: previewed.Time()}
 	opt := s.DB().Options()
 	until := opt.Now().Add(opt.Grace).UTC()
 	result, err := request.apply(ctx, selected, c.delete)
@@ -116,10 +116,8 @@ func Delete(ctx context.Context, s *images.Store, request Request) (Result, erro
 type cleanup struct {
 	Request
 	*graph
+	gate      *images.Gate
 	previewed time.Time
-
-	mu    sync.Mutex
-	guard running.Guard
 }
 
 // delete deletes a listed image, unless the image has changed or come into use since.
@@ -138,17 +136,21 @@ func (c *cleanup) delete(ctx context.Context, d digest.Digest) (deleted bool, er
 	if err != nil {
 		return false, err
 	}
-	needed, err := c.isNeeded(ctx, d, h)
+	hadTag := slices.ContainsFunc(h.OtherTags, func(t *db.Tag) bool { return t.LeftAt(d).After(c.previewed) })
+	if !h.IsUnheld(c.DigestTagged) || hadTag {
+		return false, nil
+	}
+	image, err := c.gate.PermitManifest(ctx, c.repository, d)
+	if errors.Is(err, images.ErrRunning) {
+		return false, nil
+	}
 	if err != nil {
 		return false, err
-	}
-	if needed {
-		return false, nil
 	}
 	marked := *rec
 	marked.Attrs = maps.Clone(rec.Attrs)
 	marked.Attrs[attrCleanup] = []byte(c.Cleanup + " " + c.By)
-	err = c.store.DeleteUnless(ctx, c.repository, d, &marked, c.By, func(tag string) error {
+	err = image.DeleteUnless(ctx, &marked, func(tag string) error {
 		// A digest tag that a client has set since the check keeps the image too.
 		if tag == h.DigestTag && c.store.GoesWithImage(c.repository, tag, d) {
 			return nil
@@ -159,16 +161,6 @@ func (c *cleanup) delete(ctx context.Context, d digest.Digest) (deleted bool, er
 		return false, nil
 	}
 	return err == nil, err
-}
-
-func (c *cleanup) isNeeded(ctx context.Context, d digest.Digest, h images.Holds) (bool, error) {
-	hadTag := slices.ContainsFunc(h.OtherTags, func(t *db.Tag) bool { return t.LeftAt(d).After(c.previewed) })
-	if !h.IsUnheld(c.DigestTagged) || hadTag {
-		return true, nil
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.guard.Protects(ctx, c.store, c.repository, d)
 }
 
 // Restore undoes a cleanup, and can be repeated after an interruption. It fails with

@@ -10,6 +10,6 @@
 //   - A cleanup deletes the untagged images of one repository, and can be undone as a whole. It may
 //     take several calls of Delete.
 //
-// A cleanup deletes as retention does. It consults images.Store.Holds and the running images before
+// A cleanup deletes as retention does. It consults images.Store.Holds and the gate before
 // each deletion, loses to a concurrent push, and leaves the parts to garbage collection.
 package untagged

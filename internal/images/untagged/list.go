@@ -11,7 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 )
 
 // Selection says which images to list.
@@ -91,7 +91,7 @@ func List(ctx context.Context, s *images.Store, selection Selection) (*Listing, 
 	if err != nil {
 		return nil, err
 	}
-	err = s.CheckWriter(ctx, selection.Repository, "")
+	err = s.Gate(permit.Actor{Way: permit.Cleanup}).CheckWritable(ctx, selection.Repository)
 	if refusal, ok := errors.AsType[*images.PolicyError](err); ok {
 		l.Refused = refusal.Error()
 		return l, nil
@@ -121,7 +121,7 @@ func list(ctx context.Context, s *images.Store, selection Selection) (*Listing, 
 	if err != nil {
 		return nil, nil, err
 	}
-	isRunning, err := running.Protected(ctx, s, repository)
+	isRunning, err := s.Gate(permit.Actor{Way: permit.Cleanup}).Spared(ctx, repository)
 	if err != nil {
 		return nil, nil, err
 	}

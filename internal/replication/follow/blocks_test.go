@@ -41,7 +41,7 @@ func TestOnlyTheSourceLiftsItsBlock(t *testing.T) {
 			require.NoError(s.t, err)
 		},
 		"a removed repository": func(s *site, _ *images.Manifest, _ *imagestest.MemStore) {
-			_, err := s.RemoveRepository(s.t.Context(), images.RemoveRepository{Repository: "app"})
+			_, err := imagestest.AsAdmin(s, "").RemoveRepository(s.t.Context(), images.RemoveRepository{Repository: "app"})
 			require.NoError(s.t, err)
 		},
 		"a lost permission": func(s *site, bad *images.Manifest, _ *imagestest.MemStore) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 )
 
 // change is a pending update of a local repository. It either sets or deletes a tag to match the
@@ -42,6 +43,12 @@ const (
 	localSignature = "this signature was pushed or restored here, and the source does not have it"
 	runsHere       = "the source has deleted it, but its image runs in an environment of this registry"
 )
+
+// mayRemoveRunning reports whether a tag's deletion has an operator's consent, for which "follow
+// resume" counts too. An attached tag needs none, because suspect has judged it by its image.
+func (c *change) mayRemoveRunning() bool {
+	return c.confirmed || c.local.Undeleted || images.AttachedTo(c.local.Name) != ""
+}
 
 // reference returns the tag or the digest that a change concerns.
 func (c *change) reference() string {
@@ -150,9 +157,7 @@ func (c *comparison) isRoutine(ch *change) bool {
 // purpose, so the local copy must be deleted as well.
 func (c *comparison) isNeededByRunningImage(ctx context.Context, local *db.Tag) (bool, error) {
 	subject := images.AttachedTo(local.Name)
-	c.runningMu.Lock()
-	runs, err := c.running.Protects(ctx, c.store, c.r.name, cmp.Or(subject, local.Digest))
-	c.runningMu.Unlock()
+	runs, err := c.gate.Spares(ctx, c.r.name, cmp.Or(subject, local.Digest))
 	if err != nil {
 		return runs, err
 	}
@@ -174,6 +179,7 @@ func (c *comparison) isNeededByRunningImage(ctx context.Context, local *db.Tag) 
 func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (err error) {
 	isAttached := func(c *change) int { return min(1, len(images.AttachedTo(c.reference()))) }
 	slices.SortStableFunc(r.changes, func(a, b *change) int { return isAttached(a) - isAttached(b) })
+	gate := f.store.Gate(f.actorWith(false))
 	r.changes = slices.DeleteFunc(r.changes, func(c *change) bool {
 		var failed error
 		switch {
@@ -190,9 +196,9 @@ func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (er
 		case c.to.Digest != "":
 			failed = f.setConfirmedTag(ctx, r, c)
 		case c.signature != "":
-			failed = f.deleteSignature(ctx, r, c.signature)
+			failed = f.deleteSignature(ctx, gate.As(f.actorWith(true)), r, c.signature)
 		default:
-			failed = f.deleteTag(ctx, r, c)
+			failed = f.deleteTag(ctx, gate.As(f.actorWith(c.mayRemoveRunning())), r, c)
 		}
 		if isInterruption(ctx, failed) {
 			err = failed
@@ -227,7 +233,7 @@ func (f *Follower) setTag(ctx context.Context, r *repository, c *change) error {
 	err := f.copier.WithManifest(ctx, r.name, c.to.Digest, func(m *images.Manifest) error {
 		r.tagged.Store(true)
 		_, err := f.store.PutManifest(ctx, r.name, images.PutManifest{
-			Content: m.Content, MediaType: m.MediaType, Digest: m.Digest, Imported: true,
+			Content: m.Content, MediaType: m.MediaType, Digest: m.Digest, Imported: true, Way: permit.Follower,
 			Tags: []string{c.local.Name}, IfUnchanged: c.local, Pushed: c.to.Changed, IsPushedExact: c.hasExactTime, Rank: c.to.Rank, By: f.actor,
 			Unreported: c.isOld,
 		})
@@ -245,7 +251,7 @@ func (f *Follower) setTag(ctx context.Context, r *repository, c *change) error {
 // deleteTag deletes a local tag, after confirming with the source that the tag no longer exists
 // there. If the source has deleted the tag's image too, deleteTag also deletes the local image,
 // unless it is still referenced here.
-func (f *Follower) deleteTag(ctx context.Context, r *repository, c *change) error {
+func (f *Follower) deleteTag(ctx context.Context, gate *images.Gate, r *repository, c *change) error {
 	deleted, err := f.source.isDeleted(ctx, r.offered.Name, c.local.Name)
 	if err != nil {
 		return err
@@ -258,7 +264,11 @@ func (f *Follower) deleteTag(ctx context.Context, r *repository, c *change) erro
 	if err != nil {
 		return err
 	}
-	if err := f.store.DeleteUnchangedTag(ctx, r.name, c.local, f.actor); err != nil && !errors.Is(err, images.ErrTagUnknown) {
+	tag, err := gate.PermitTag(ctx, r.name, c.local.Name)
+	if err != nil {
+		return err
+	}
+	if err := tag.DeleteUnchanged(ctx, c.local); err != nil && !errors.Is(err, images.ErrTagUnknown) {
 		return err
 	}
 	f.opt.Logger.Info("deleted a tag", "name", r.name+":"+c.local.Name, "from", d)
@@ -266,8 +276,14 @@ func (f *Follower) deleteTag(ctx context.Context, r *repository, c *change) erro
 	if f.opt.Changed != nil {
 		f.opt.Changed(r.name, c.local.Name, d, true)
 	}
-	_, err = f.store.DeleteIfUntagged(ctx, r.name, d, f.actor, func() (bool, error) { return withImage, nil })
-	if errors.As(err, new(*images.InUseError)) {
+	if !withImage {
+		return nil
+	}
+	image, err := gate.PermitManifest(ctx, r.name, d)
+	if err == nil {
+		_, err = image.DeleteIfUntagged(ctx, func() (bool, error) { return true, nil })
+	}
+	if errors.As(err, new(*images.InUseError)) || errors.Is(err, images.ErrRunning) {
 		return nil
 	}
 	return err

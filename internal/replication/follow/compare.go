@@ -17,7 +17,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 )
@@ -114,8 +113,7 @@ type comparison struct {
 	pushTimes     map[string]time.Time // when the source's tags were pushed; valid after loadPushTimes
 	loadPushTimes func() error
 
-	runningMu sync.Mutex
-	running   running.Guard
+	gate *images.Gate
 
 	mu sync.Mutex
 	// copiedEarlier holds the images whose download began in an earlier pass. It maps each image to
@@ -193,7 +191,7 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	}
 	c := &comparison{
 		Follower: f, r: r, owner: owner, copies: f.copier.Repository(r.offered.Name, r.name),
-		start: start, search: start.Sub(r.searched) >= searchInterval,
+		gate: f.store.Gate(f.actorWith(false)), start: start, search: start.Sub(r.searched) >= searchInterval,
 		copiedEarlier: make(map[digest.Digest]*transfer.Repository),
 		result: result{
 			replaced: replaced, kept: make(map[string]bool), failed: make(map[digest.Digest]failure),

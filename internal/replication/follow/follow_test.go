@@ -75,8 +75,8 @@ func TestFollowedRepositoryHasOneWriter(t *testing.T) {
 	require.Equal(t, map[string]digest.Digest{"app:v1": m.Digest, "ours:v1": own.Digest}, local.tags())
 
 	_, put := local.PutManifest(ctx, "app", images.PutManifest{Content: m.Content, Tags: []string{"v2"}})
-	_, removeImage := local.RemoveImage(ctx, images.RemoveImage{Repository: "app", Tag: "v1", DryRun: true})
-	_, removeRepository := local.RemoveRepository(ctx, images.RemoveRepository{Repository: "app"})
+	_, removeImage := imagestest.AsAdmin(local, "").RemoveImage(ctx, images.RemoveImage{Repository: "app", Tag: "v1", DryRun: true})
+	_, removeRepository := imagestest.AsAdmin(local, "").RemoveRepository(ctx, images.RemoveRepository{Repository: "app"})
 	for _, err := range []error{
 		put, removeImage, removeRepository,
 		imagestest.DeleteTag(ctx, local, "app", "v1", "alice"), imagestest.DeleteManifest(ctx, local, "app", m.Digest, ""), local.DeleteBlob(ctx, "app", m.Digest),

@@ -20,7 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -120,17 +120,19 @@ func New(store *images.Store, opt Options) (*Follower, error) {
 	}
 	f := &Follower{opt: opt, store: store, source: source, actor: images.FollowActor(opt.Name), repositories: make(map[string]*repository)}
 	f.copier = transfer.NewCopier(source.Client, store, transfer.Options{
-		By: f.actor, Rate: opt.Rate, SlowAfter: slowAfter, Reuse: f.owns, Purged: transfer.SkipPurgedManifests, Room: opt.Room,
+		Actor: f.actorWith(false), Rate: opt.Rate, SlowAfter: slowAfter, Reuse: f.owns, Room: opt.Room,
 		Free: opt.Free, Admissions: cmp.Or(opt.Admissions, transfer.NewAdmissions()), Deltas: f.deltaOptions(),
 		Unreported: f.isInitialCopy,
-		Check: func(ctx context.Context, m *images.Manifest) error {
-			return denylist.Check(store.Denylist(ctx).OfManifest(denylist.Place{}, m))
-		},
 	})
 	f.selection = transfer.Selection{Repositories: opt.Repositories, Tags: opt.Tags}
 	f.largeComparison = semaphore.NewWeighted(1)
 	f.status = Status{Name: opt.Name, Started: f.now()}
 	return f, nil
+}
+
+// actorWith returns the follower's actor, with or without an operator's consent.
+func (f *Follower) actorWith(consent bool) permit.Actor {
+	return permit.Actor{Way: permit.Follower, Name: f.actor, Consents: consent}
 }
 
 // owns reports whether a repository follows this source. Blobs are mounted only from such

@@ -95,7 +95,7 @@ func (o *operation) disturb() {
 	case 4:
 		_ = imagestest.DeleteTag(ctx, o.source, repository, tag, "")
 	case 5:
-		_, _ = o.source.RemoveRepository(ctx, images.RemoveRepository{Repository: "d"})
+		_, _ = imagestest.AsAdmin(o.source, "").RemoveRepository(ctx, images.RemoveRepository{Repository: "d"})
 	case 6:
 		o.hidden.Store([]string{"", "", "b/c", "d"}[o.random.IntN(4)])
 	case 7:
@@ -117,7 +117,7 @@ func (o *operation) disturb() {
 		o.local.confirm()
 	case 13:
 		_, err = follow.Promote(ctx, o.local.Store, "hq", some)
-		if o.local.CheckWriter(ctx, repository, "") == nil && o.random.IntN(2) == 0 {
+		if imagestest.AsAdmin(o.local, "").CheckWritable(ctx, repository) == nil && o.random.IntN(2) == 0 {
 			o.local.push(repository, tag)
 		}
 	case 14:
@@ -222,7 +222,7 @@ func (o *operation) rebuildSource() {
 	}
 	o.f.Pass(ctx)
 	back.Pass(ctx)
-	if back.RunningState() == follow.StateInSync && o.source.CheckWriter(ctx, "a", "") != nil && o.local.CheckWriter(ctx, "a", "") != nil {
+	if back.RunningState() == follow.StateInSync && imagestest.AsAdmin(o.source, "").CheckWritable(ctx, "a") != nil && imagestest.AsAdmin(o.local, "").CheckWritable(ctx, "a") != nil {
 		o.violation("in sync although both sites refuse pushes")
 	}
 }

@@ -57,7 +57,7 @@ func (f *Follower) unconfirmedSignatures(ctx context.Context, repository string,
 		if err != nil && !errors.Is(err, images.ErrManifestUnknown) {
 			return nil, err
 		}
-		if err == nil && signatures.IsSignatureType(m.ArtifactType) {
+		if err == nil && images.IsSignatureType(m.ArtifactType) {
 			list = append(list, signature{reference: string(d), subject: m.Subject, by: m.By})
 		}
 	}
@@ -168,9 +168,13 @@ func (c *comparison) suspectRevocation(s signature) string {
 
 // deleteSignature deletes the local copy of a revoked signature, which must be a referrer. It first
 // asks the source again, and does nothing unless the source confirms that the signature is gone.
-func (f *Follower) deleteSignature(ctx context.Context, r *repository, d digest.Digest) error {
+func (f *Follower) deleteSignature(ctx context.Context, gate *images.Gate, r *repository, d digest.Digest) error {
+	manifest, err := gate.PermitManifest(ctx, r.name, d)
+	if err != nil {
+		return err
+	}
 	var revoked bool
-	deleted, err := f.store.DeleteIfUntagged(ctx, r.name, d, f.actor, func() (_ bool, err error) {
+	deleted, err := manifest.DeleteIfUntagged(ctx, func() (_ bool, err error) {
 		revoked, err = f.source.isDeleted(ctx, r.offered.Name, string(d))
 		return revoked, err
 	})

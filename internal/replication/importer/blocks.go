@@ -7,11 +7,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // restoreBlocks restores a backup's blocks before its images, so that an interrupted import serves
-// no blocked image. An import of named repositories leaves the registry-wide ones to checkManifest.
+// no blocked image. An import of named repositories leaves registry-wide ones to restoreBlocksOf.
 func (im *Importer) restoreBlocks(ctx context.Context, blocks []denylist.Entry) error {
 	isPartial := len(im.opt.Repositories) > 0
 	if isPartial {
@@ -52,25 +51,8 @@ func (im *Importer) restoreBlock(ctx context.Context, b denylist.Entry) error {
 	})
 }
 
-// readOwnBlocks prepares checkManifest for an import from a running registry.
-func (im *Importer) readOwnBlocks(ctx context.Context) error {
-	if im.fromFiles {
-		return nil
-	}
-	return transfer.RetryStorage(ctx, func() error {
-		if err := im.target.ReadDenylist(ctx); !kv.IsDamage(err) {
-			return err
-		}
-		return nil
-	})
-}
-
-// checkManifest implements transfer.Options.Check. Files may be the last copy of the evidence, so a
-// blocked image in them is imported, after its blocks.
-func (im *Importer) checkManifest(ctx context.Context, m *images.Manifest) error {
-	if !im.fromFiles {
-		return denylist.Check(im.target.Denylist(ctx).OfManifest(denylist.Place{}, m))
-	}
+// restoreBlocksOf restores the backup's blocks of a manifest, before the manifest is imported.
+func (im *Importer) restoreBlocksOf(ctx context.Context, m *images.Manifest) error {
 	if im.sourceBlocks.IsEmpty() {
 		return nil
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
@@ -88,6 +89,7 @@ type Importer struct {
 	// client is nil unless the source is a running registry.
 	client *remote.Client
 	target *images.Store
+	actor  permit.Actor
 	copier *transfer.Copier
 	opt    Options
 	// atOnce limits how many repositories, manifests, and tags are imported concurrently. It grows
@@ -139,12 +141,11 @@ type Importer struct {
 // New returns an Importer that reads from files. Call its Run method to perform the import.
 func New(source Source, target *images.Store, opt Options) *Importer {
 	omitted := map[digest.Digest]statefile.Export{}
-	im := newImporter(source, fileContent{source, omitted}, target, opt)
+	im := newImporter(permit.FileImport, source, fileContent{source, omitted}, target, opt)
 	im.list = func(ctx context.Context, repository string) ([]tag, error) {
 		return im.listFiles(ctx, source, repository)
 	}
 	im.salvage = true
-	im.fromFiles = true
 	im.omitted = omitted
 	return im
 }
@@ -163,14 +164,12 @@ func NewForBucket(source Source, known []Problem, target *images.Store, opt Opti
 	return im
 }
 
-func newImporter(source catalog, content transfer.Source, target *images.Store, opt Options) *Importer {
+func newImporter(way permit.Way, source catalog, content transfer.Source, target *images.Store, opt Options) *Importer {
 	im := &Importer{source: source, content: content, target: target, opt: opt, report: Report{DryRun: opt.DryRun, Repositories: []RepositoryReport{}}}
 	im.atOnce = max(manifestsAtOnce, opt.Jobs)
 	im.manifests = semaphore.NewWeighted(int64(max(im.atOnce, manifestsAtOnce*repositoriesAtOnce)))
-	purged := transfer.SkipPurged
-	if opt.IncludePurged {
-		purged = transfer.CopyPurged
-	}
+	im.actor = permit.Actor{Way: way, Name: Actor, Consents: opt.IncludePurged}
+	im.fromFiles = way == permit.FileImport
 	im.moved, im.failedAttachments = make(map[string]images.Tag), make(map[string]bool)
 	im.pushTimes = make(map[string]map[string]time.Time)
 	im.listings = make(map[string]listing)
@@ -180,7 +179,7 @@ func newImporter(source catalog, content transfer.Source, target *images.Store, 
 	}
 	im.coverage = im.selection.Coverage()
 	im.copier = transfer.NewCopier(content, target, transfer.Options{
-		By: Actor, Jobs: opt.Jobs, Rate: opt.Rate, DryRun: opt.DryRun, Verify: opt.Verify, Purged: purged, Room: opt.Room, Check: im.checkManifest,
+		Actor: im.actor, Jobs: opt.Jobs, Rate: opt.Rate, DryRun: opt.DryRun, Verify: opt.Verify, Room: opt.Room, Prepare: im.restoreBlocksOf,
 		Origin: func(repository string, d digest.Digest) string { return im.origins[repository+"@"+string(d)] },
 	})
 	return im
@@ -222,9 +221,6 @@ func (im *Importer) Run(ctx context.Context) (*Report, error) {
 		}
 	}
 	if err := im.readState(ctx, names); err != nil {
-		return &im.report, err
-	}
-	if err := im.readOwnBlocks(ctx); err != nil {
 		return &im.report, err
 	}
 	if err := im.skipDisplacing(ctx, selected); err != nil {
@@ -287,7 +283,7 @@ func (im *Importer) checkWritable(ctx context.Context, name string) error {
 	if err := images.CheckRepository(name); err != nil {
 		return err
 	}
-	return transfer.RetryStorage(ctx, func() error { return im.target.CheckWriter(ctx, name, Actor) })
+	return transfer.RetryStorage(ctx, func() error { return im.target.Gate(im.actor).CheckWritable(ctx, name) })
 }
 
 // tagsInOrder is how many of a repository's newest tags are set one at a time, in the source's

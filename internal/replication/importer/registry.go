@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 )
@@ -28,7 +29,7 @@ type Filter struct {
 // registry lists no repositories.
 func NewForRegistry(client *remote.Client, filter Filter, target *images.Store, opt Options) *Importer {
 	source := &registryCatalog{client: client}
-	source.importer = newImporter(source, client, target, opt)
+	source.importer = newImporter(permit.Import, source, client, target, opt)
 	source.importer.list = source.entries
 	source.importer.client = client
 	source.importer.selection.Tags, source.importer.selection.Exclude = filter.Tags, filter.Exclude

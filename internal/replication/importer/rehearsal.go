@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -35,10 +36,9 @@ func (im *Importer) rehearse(ctx context.Context, scratch *images.Store, reposit
 	opt := im.opt
 	opt.DryRun = true
 	opt.Verify = false
-	dry := newImporter(im.source, im.content, im.target, opt) // Its report is discarded.
+	dry := newImporter(im.actor.Way, im.source, im.content, im.target, opt) // Its report is discarded.
 	dry.selection = im.selection
 	dry.salvage = im.salvage
-	dry.fromFiles = im.fromFiles
 	dry.origins = im.origins
 	dry.listings = im.listings
 	dry.rehearsal = &rehearsal{scratch: scratch, blobSizes: make(map[digest.Digest]int64), tagged: make(map[string]bool)}
@@ -82,6 +82,7 @@ func (h *rehearsal) put(ctx context.Context, repository string, m images.PutMani
 	if err := h.failure(); errors.Is(err, kv.ErrOverlayFull) {
 		return err
 	}
+	m.Way = permit.FileImport // The dry run has already skipped what is blocked.
 	m.By = Actor
 	m.Imported = true
 	m.Origin = Actor // Only a mirrored manifest may lack its blobs.

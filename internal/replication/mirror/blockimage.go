@@ -9,6 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
@@ -53,14 +54,15 @@ func BlockImage(ctx context.Context, store *images.Store, request BlockRequest) 
 	if image.Tag != "" {
 		d = block.Digest
 	}
+	gate := store.Gate(permit.Actor{Way: permit.MirrorBlock, Name: images.ByBlock})
 	switch {
 	case d != "":
-		_, err = store.RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Digest: d, By: images.ByBlock})
+		_, err = gate.RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Digest: d})
 		if errors.Is(err, images.ErrManifestUnknown) {
 			err = store.DeleteBlob(ctx, image.Repository, d)
 		}
 	case image.Tag == "":
-		_, err = store.RemoveRepository(ctx, images.RemoveRepository{Repository: image.Repository, By: images.ByBlock})
+		_, err = gate.RemoveRepository(ctx, images.RemoveRepository{Repository: image.Repository})
 	default:
 		return done, nil // The tag is not cached, so there is nothing to remove.
 	}

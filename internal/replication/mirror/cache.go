@@ -9,6 +9,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 )
 
@@ -61,8 +62,27 @@ func (s cache) tagged(ctx context.Context, repository, tag string) (*images.Mani
 	return s.unlessHidden(s.store.Tagged(ctx, s.name(repository), tag))
 }
 
-func (s cache) deleteTag(ctx context.Context, repository, tag string) error {
-	return s.store.DeleteTag(ctx, s.name(repository), tag, "")
+func (s cache) deleteTag(ctx context.Context, way permit.Way, repository, name string) error {
+	tag, err := s.store.Gate(permit.Actor{Way: way}).PermitTag(ctx, s.name(repository), name)
+	if err == nil {
+		_, err = tag.Delete(ctx)
+	}
+	return err
+}
+
+// deleteRefused deletes a manifest that upstream refuses.
+func (s cache) deleteRefused(ctx context.Context, repository string, d digest.Digest) error {
+	manifest, err := s.store.Gate(permit.Actor{Way: permit.Refusal}).PermitManifest(ctx, s.name(repository), d)
+	if err != nil {
+		return err
+	}
+	return manifest.Delete(ctx)
+}
+
+// mayRun reports whether an image is running, or whether that is unknown.
+func (s cache) mayRun(ctx context.Context, repository string, d digest.Digest) bool {
+	runs, err := s.store.Gate(permit.Actor{Way: permit.Cache}).Spares(ctx, s.name(repository), d)
+	return runs || err != nil
 }
 
 func (s cache) tags(ctx context.Context, repository, after string, n int) ([]string, bool, error) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/withdrawn"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
@@ -128,7 +129,7 @@ func TestLossesAreBounded(t *testing.T) {
 		require.NoError(t, err)
 		for i := range withdrawn.MaxMarks + 1 {
 			tag := fmt.Sprintf("v%03d", i)
-			_, err := s.store.PutManifest(t.Context(), lostApp, images.PutManifest{Content: image.Content, Tags: []string{tag}, Origin: "upstream.example"})
+			_, err := s.store.PutManifest(t.Context(), lostApp, images.PutManifest{Content: image.Content, Tags: []string{tag}, Origin: "upstream.example", Way: permit.Cache})
 			require.NoError(t, err)
 			s.get(lostApp + "/manifests/" + tag)
 		}
@@ -192,7 +193,7 @@ func TestRepositoryThatDeniesAnonymousClientsHasVanishedIfAnotherWorks(t *testin
 
 				s.setFault(nil)
 				s.registry.(*remotetest.Fake).Private.Store(names[0], true)
-				_, err := s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: names[1]})
+				_, err := imagestest.AsAdmin(s, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: names[1]})
 				require.NoError(t, err)
 				pullAll()
 				list := c.losses()

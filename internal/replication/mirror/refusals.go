@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
@@ -71,7 +72,7 @@ func (m *Mirror) dropRefused(ctx context.Context, repository, tag string, cached
 			err = m.dropImage(ctx, repository, cached, maxNesting)
 			m.noteRemoved(ctx, repository, tag, cached.Digest)
 		}
-		if tagErr := m.cache.deleteTag(ctx, repository, tag); !errors.Is(tagErr, images.ErrTagUnknown) {
+		if tagErr := m.cache.deleteTag(ctx, permit.Refusal, repository, tag); !errors.Is(tagErr, images.ErrTagUnknown) {
 			err = errors.Join(err, tagErr)
 		}
 		if err != nil {
@@ -171,7 +172,7 @@ func (m *Mirror) dropImage(ctx context.Context, repository string, image *images
 	if m.cache.isPushed(image) {
 		return nil
 	}
-	err := m.DeleteManifest(ctx, m.cache.name(repository), image.Digest, "")
+	err := m.cache.deleteRefused(ctx, repository, image.Digest)
 	if errors.As(err, new(*images.InUseError)) || errors.Is(err, images.ErrManifestUnknown) {
 		return nil
 	}

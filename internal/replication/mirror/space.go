@@ -10,6 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
@@ -34,6 +35,7 @@ func (s cache) putManifest(ctx context.Context, repository string, put images.Pu
 	if err := s.markIfListed(ctx, repository); err != nil {
 		return nil, err
 	}
+	put.Way = permit.Cache
 	put.Origin = s.origin
 	part := s.part(repository, put.Digest, int64(len(put.Content)))
 	part.Manifest = true

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
@@ -223,13 +224,13 @@ func (m *Mirror) latest(ctx context.Context, repository, tag string, cached *ima
 		return resolved{}, &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusUnauthorized, Err: fmt.Errorf("%w, or now denies access to it", errVanished)}
 	case !errors.Is(err, remote.ErrNotFound):
 		return resolved{}, err
-	case !m.opt.FollowDeletions:
+	case !m.opt.FollowDeletions, m.cache.mayRun(ctx, repository, cached.Digest):
 		m.noteVanished(ctx, repository, tag, cached.Digest)
 		return resolved{}, &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: errVanished}
 	case !m.opt.ReadOnly && m.cache.check(ctx) == nil:
 		// The stored tag must be deleted too, or it would reappear during an outage.
 		m.cancelUpdate(key)
-		if err := m.cache.deleteTag(ctx, repository, tag); err != nil {
+		if err := m.cache.deleteTag(ctx, permit.Cache, repository, tag); err != nil {
 			m.opt.Logger.Warn("cannot delete a tag that was deleted in the upstream registry", "repository", repository, "tag", tag, "error", err)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
@@ -75,7 +76,7 @@ func TestOverlappingBlocksRestoreInAnyOrder(t *testing.T) {
 		const other = "docker.io/library/other"
 		cache := func(repository string, seed uint64, tags ...string) images.ImageRef {
 			content := imagestest.Image(t, imagestest.PutBlob(t, s.Store, repository, imagestest.Random(10, seed)), nil)
-			m, err := s.PutManifest(ctx, repository, images.PutManifest{Content: content, Tags: tags, Origin: "docker.io"})
+			m, err := s.PutManifest(ctx, repository, images.PutManifest{Content: content, Tags: tags, Origin: "docker.io", Way: permit.Cache})
 			require.NoError(t, err)
 			return images.ImageRef{Repository: repository, Digest: m.Digest}
 		}

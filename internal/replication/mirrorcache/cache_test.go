@@ -417,7 +417,7 @@ func TestCacheDropsDeletedImages(t *testing.T) {
 		w.restart(0)
 		node, ctx := w.nodes[0], t.Context()
 		w.pull(node, "docker.io/a", n)
-		_, err := node.RemoveRepository(ctx, images.RemoveRepository{Repository: "docker.io/a", By: "bob"})
+		_, err := imagestest.AsAdmin(node, "bob").RemoveRepository(ctx, images.RemoveRepository{Repository: "docker.io/a"})
 		require.NoError(t, err)
 		full := mirrorcache.Part{Repository: "docker.io/b", Digest: digest.FromString("b"), Size: w.space - 2000, Manifest: true}
 		node.cache.Keep(ctx, full)

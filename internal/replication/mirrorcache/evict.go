@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -93,7 +93,7 @@ type eviction struct {
 	images int
 	freed  int64
 
-	running running.Guard
+	gate *images.Gate
 }
 
 // evict runs an eviction, and returns the total size in bytes of the entries that it removed from
@@ -113,6 +113,7 @@ func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) 
 	}
 	e.Cache = c
 	e.now = c.store.Now()
+	e.gate = c.store.Gate(permit.Actor{Way: permit.Eviction, Name: e.by})
 	e.gone = make(map[string]bool)
 	if err := e.readList(ctx); err != nil {
 		return 0, err
@@ -215,7 +216,7 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 		if other, ok := e.list.Get(item.Entry()); ok && !other.Dropped() {
 			last = max(last, other.Timestamp)
 		}
-		runs, err := e.running.Protects(ctx, e.store, t.Repository, p.digest)
+		runs, err := e.gate.Spares(ctx, t.Repository, p.digest)
 		switch {
 		case err != nil:
 			return err
@@ -396,9 +397,9 @@ func (e *eviction) remove(ctx context.Context, repository string, parts []part) 
 		return entry.Timestamp
 	}
 	for i, p := range parts {
-		err := e.collector.Evict(ctx, gc.Eviction{Repository: repository, Digest: p.digest, By: e.by, SkipTrash: e.cut, MirroredAt: mirroredAt})
+		err := e.collector.Evict(ctx, gc.Eviction{Repository: repository, Digest: p.digest, Gate: e.gate, SkipTrash: e.cut, MirroredAt: mirroredAt})
 		switch {
-		case errors.As(err, new(*images.InUseError)), errors.Is(err, gc.ErrPushed):
+		case errors.As(err, new(*images.InUseError)), errors.Is(err, gc.ErrPushed), errors.Is(err, images.ErrRunning):
 			if i == 0 {
 				return false, nil
 			}

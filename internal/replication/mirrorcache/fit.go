@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 )
 
 const (
@@ -58,7 +59,7 @@ func (c *Cache) checkImage(ctx context.Context, p Part) error {
 	if err != nil {
 		return err
 	}
-	e := &eviction{Cache: c, now: c.store.Now()}
+	e := &eviction{Cache: c, now: c.store.Now(), gate: c.store.Gate(permit.Actor{Way: permit.Eviction})}
 	if e.list, err = c.records.List(ctx, db.MirroredList); err != nil {
 		return err
 	}
@@ -164,7 +165,7 @@ func (e *eviction) isRunningOrListed(ctx context.Context, manifest db.QuotaItem)
 	if slices.Contains(listed, manifest.Digest) {
 		return true, nil
 	}
-	return e.running.Protects(ctx, e.store, manifest.Repository, manifest.Digest)
+	return e.gate.Spares(ctx, manifest.Repository, manifest.Digest)
 }
 
 // addImage adds the cached content of the image that a manifest belongs to.

@@ -125,14 +125,14 @@ func (r *Repository) mount(ctx context.Context, d digest.Digest) (there bool, er
 	if presence != images.BlobIsKnown {
 		return presence == images.BlobIsThere, nil
 	}
-	if err := r.checkNotPurged(ctx, d, false); err != nil {
+	if err := r.copier.gate.CheckPurgedBlob(ctx, r.to, d); err != nil {
 		return false, err
 	}
 	if opt.DryRun {
 		holder, err := target.Holder(ctx, d)
 		return holder != "", err
 	}
-	_, err = target.MountAny(ctx, r.to, opt.Reuse, d, opt.By)
+	_, err = target.MountAny(ctx, r.to, opt.Reuse, d, opt.Actor.Name)
 	if errors.Is(err, images.ErrBlobUnknown) {
 		return false, nil
 	}
@@ -219,7 +219,7 @@ func (r *Repository) receive(ctx context.Context, ref images.Reference, stream s
 	var b *images.Blob
 	if ref.Size < resumableSize {
 		err = stream(0, func(content io.Reader) (err error) {
-			b, err = r.copier.target.PutBlob(ctx, r.to, content, ref.Digest, r.copier.opt.By)
+			b, err = r.copier.target.PutBlob(ctx, r.to, content, ref.Digest, r.copier.opt.Actor.Name)
 			return err
 		})
 	} else {
@@ -247,7 +247,7 @@ func (r *Repository) resume(ctx context.Context, ref images.Reference, stream st
 		})
 	}
 	if err == nil {
-		b, err = target.Finish(ctx, r.to, upload.ID, -1, nil, ref.Digest, r.copier.opt.By)
+		b, err = target.Finish(ctx, r.to, upload.ID, -1, nil, ref.Digest, r.copier.opt.Actor.Name)
 	}
 	if errors.Is(err, images.ErrDigestMismatch) || (errors.Is(err, delta.ErrInvalid) && added > 0) {
 		if err := target.CancelUpload(ctx, r.to, upload.ID); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
@@ -47,8 +48,8 @@ var ErrOmitted = errors.New("it was left out")
 
 // Options configure a Copier.
 type Options struct {
-	// By is the user name that is recorded for the copied content.
-	By string
+	// Actor makes the copies. Its way decides whether blocked and purged content is refused.
+	Actor permit.Actor
 	// Jobs is how many blobs are transferred at once; default 4.
 	Jobs int
 	// SlowAfter is the time after which a blob transfer counts as slow. A slow transfer no longer
@@ -62,11 +63,8 @@ type Options struct {
 	// Verify makes the Copier read and verify the source's manifests and blobs even if the target
 	// already has them.
 	Verify bool
-	// Purged says whether the Copier copies content that an operator has purged from the target
-	// repository. By default, such content is refused.
-	Purged PurgedPolicy
-	// Check, if not nil, gets each manifest before its blobs are copied, and can refuse it.
-	Check func(context.Context, *images.Manifest) error
+	// Prepare, if not nil, gets each manifest before its blobs are copied.
+	Prepare func(context.Context, *images.Manifest) error
 	// Reuse selects the repositories of the target from which the Copier may mount an existing blob
 	// instead of downloading it. If Reuse is nil, all repositories are selected, which is safe only
 	// with a trusted source. An untrusted source could list the digest of a private blob in a
@@ -94,6 +92,7 @@ type Options struct {
 type Copier struct {
 	source Source
 	target *images.Store
+	gate   *images.Gate
 	opt    Options
 
 	slots     *semaphore.Weighted // limits concurrent blob transfers
@@ -118,7 +117,7 @@ func NewCopier(source Source, target *images.Store, opt Options) *Copier {
 	opt.Jobs = cmp.Or(opt.Jobs, 4)
 	opt.Deltas.Turns = cmp.Or(opt.Deltas.Turns, new(Turns))
 	return &Copier{
-		source: source, target: target, opt: opt,
+		source: source, target: target, gate: target.Gate(opt.Actor), opt: opt,
 		slots: semaphore.NewWeighted(int64(opt.Jobs)), slowSlots: semaphore.NewWeighted(maxSlowTransfers),
 		largeCopies: semaphore.NewWeighted(store.LargeSlots), largeUses: semaphore.NewWeighted(store.LargeSlots),
 		limit: throttle.New(opt.Rate, min(opt.Rate, 1<<20)),
@@ -259,7 +258,8 @@ func (r *Repository) stored(ctx context.Context, d digest.Digest) (m *images.Man
 }
 
 func (r *Repository) put(ctx context.Context, p images.PutManifest) error {
-	p.By = r.copier.opt.By
+	p.Way = r.copier.opt.Actor.Way
+	p.By = r.copier.opt.Actor.Name
 	p.Imported = true
 	p.Unreported = r.copier.opt.Unreported != nil && r.copier.opt.Unreported()
 	p.Origin = r.origin(p.Digest)

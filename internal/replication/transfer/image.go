@@ -144,7 +144,7 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	}
 	opt, isNew := &im.copier.opt, m == nil
 	if isNew {
-		if err := RetryStorage(ctx, func() error { return im.checkNotPurged(ctx, d, true) }); err != nil {
+		if err := RetryStorage(ctx, func() error { return im.copier.gate.CheckPurgedManifest(ctx, im.to, d) }); err != nil {
 			return err
 		}
 	}
@@ -157,8 +157,12 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	if err != nil {
 		return err
 	}
-	if opt.Check != nil {
-		if err := opt.Check(ctx, &images.Manifest{Digest: d, MediaType: mediaType, Content: m.Content}); err != nil {
+	arriving := &images.Manifest{Digest: d, MediaType: mediaType, Content: m.Content}
+	if err := RetryStorage(ctx, func() error { return im.copier.gate.CheckBlocks(ctx, im.to, arriving) }); err != nil {
+		return err
+	}
+	if opt.Prepare != nil {
+		if err := opt.Prepare(ctx, arriving); err != nil {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 )
 
@@ -160,12 +161,6 @@ func safeType(mediaType string) string {
 // deleteManifest deletes a manifest with its tags, or only a tag ("Deleting tags", "Deleting
 // Manifests").
 func (c *call) deleteManifest() error {
-	if !c.grant.Admin {
-		ref := images.ImageRef{Repository: c.route.name, Tag: c.tag, Digest: c.digest}
-		if err := c.h.opt.CheckDeletion(c.r.Context(), ref); err != nil {
-			return err
-		}
-	}
 	var only []digest.Digest
 	if c.conditional() {
 		now, err := c.lookup()
@@ -177,8 +172,13 @@ func (c *call) deleteManifest() error {
 		}
 		only = []digest.Digest{now.Digest}
 	}
+	gate := c.h.store.Gate(permit.Actor{Way: permit.Client, Name: c.grant.author(), IsAdmin: c.grant.Admin})
 	if c.tag != "" {
-		former, err := c.h.store.RemoveTag(c.r.Context(), c.route.name, c.tag, c.grant.author(), only...)
+		tag, err := gate.PermitTag(c.r.Context(), c.route.name, c.tag)
+		if err != nil {
+			return err
+		}
+		former, err := tag.Delete(c.r.Context(), only...)
 		if err != nil {
 			return err
 		}
@@ -186,7 +186,11 @@ func (c *call) deleteManifest() error {
 		c.warnIfRunning(c.tag, "")
 		return c.empty(http.StatusAccepted)
 	}
-	if err := c.h.store.DeleteManifest(c.r.Context(), c.route.name, c.digest, c.grant.author()); err != nil {
+	manifest, err := gate.PermitManifest(c.r.Context(), c.route.name, c.digest)
+	if err != nil {
+		return err
+	}
+	if err := manifest.Delete(c.r.Context()); err != nil {
 		return err
 	}
 	c.event(Event{Action: ActionDelete, Digest: c.digest})

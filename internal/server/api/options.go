@@ -88,8 +88,6 @@ type Options struct {
 	// CheckPull is called for each GET or HEAD of an existing manifest, and refuses the request by
 	// returning an error. It can return a *Refusal to ask the client to log in, or a *Hold.
 	CheckPull func(r *http.Request, p Pull) error
-	// CheckDeletion can refuse the deletion of a tag or a manifest by a client without Grant.Admin.
-	CheckDeletion func(ctx context.Context, ref images.ImageRef) error
 	// Event is called for each pull and change before the response ends. It must not block.
 	Event func(r *http.Request, e Event)
 	// AllStaleReferrers applies a request's kv.StaleReads to every list of referrers. By default,
@@ -162,9 +160,6 @@ func (o *Options) fill() {
 	}
 	if o.CheckPull == nil {
 		o.CheckPull = func(*http.Request, Pull) error { return nil }
-	}
-	if o.CheckDeletion == nil {
-		o.CheckDeletion = func(context.Context, images.ImageRef) error { return nil }
 	}
 	if o.CountPull == nil {
 		o.CountPull = func(string) {}

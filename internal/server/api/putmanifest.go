@@ -15,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -36,7 +37,7 @@ const (
 
 // putManifest stores a manifest and sets its tags ("Pushing Manifests").
 func (c *call) putManifest() error {
-	put := images.PutManifest{MediaType: requestType(c.r), Digest: c.digest, By: c.grant.author(), KeepsSignatures: !c.grant.Admin}
+	put := images.PutManifest{MediaType: requestType(c.r), Digest: c.digest, Way: permit.Client, By: c.grant.author(), IsAdmin: c.grant.Admin}
 	extra := c.query["tag"]
 	if len(extra) > maxTags {
 		return newProblem(http.StatusRequestURITooLong, codeUnsupported, fmt.Sprintf("%d tags, maximum %d", len(extra), maxTags), c.detail())

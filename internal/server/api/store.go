@@ -8,6 +8,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 )
 
 // ImageStore is the part of *images.Store that the handlers use.
@@ -28,9 +29,8 @@ type ImageStore interface {
 	Tagged(ctx context.Context, repository, tag string) (*images.Manifest, error)
 	Pulled(repository string, d digest.Digest)
 	PutManifest(ctx context.Context, repository string, put images.PutManifest) (*images.Manifest, error)
-	DeleteManifest(ctx context.Context, repository string, d digest.Digest, by string) error
+	Gate(permit.Actor) *images.Gate
 	DeletedTags(ctx context.Context, repository string, d digest.Digest) ([]string, error)
-	RemoveTag(ctx context.Context, repository, tag, by string, only ...digest.Digest) (digest.Digest, error)
 
 	Tags(ctx context.Context, repository, after string, n int) (page []string, more bool, err error)
 	Repositories(ctx context.Context, after string, n int) (page []string, more bool, err error)

@@ -21,6 +21,7 @@ import (
 func Images(s *config.Settings, store *images.Store, cache mirror.Cache, unapplied []policy.Retention) imageadmin.Operator {
 	return imageadmin.Operator{
 		Store:       store,
+		IsAdmin:     true, // The registry sets it for each user.
 		MirrorSpace: int64(s.Config.Mirror.Space),
 		TrailSize:   trail.DirOf(s).Size,
 		FullName: func(repository string) (string, bool) {

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -163,5 +164,5 @@ func (h *Registry) checkUpload(ctx context.Context, repository string) error {
 	if h.Writes.Source(repository) == "" {
 		return nil
 	}
-	return h.Images.CheckWriter(ctx, repository, "")
+	return h.Images.Gate(permit.Actor{Way: permit.Client}).CheckWritable(ctx, repository)
 }

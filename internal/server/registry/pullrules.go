@@ -20,7 +20,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/scanwait"
-	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
 // newPullRules returns the checker that applies the rules in policy.pull. The cache needs it, so it
@@ -181,9 +180,4 @@ func pullRefusal(ctx context.Context, v pullrules.Violation) error {
 		message += `; the image's page in the registry's web interface says who can approve an exception, there or with "elliptics-registry exception add"`
 	}
 	return &images.PolicyError{Rule: v.Rule, Message: message}
-}
-
-// checkDeletion implements api.Options.CheckDeletion.
-func (h *Registry) checkDeletion(ctx context.Context, ref images.ImageRef) error {
-	return signatures.CheckDeletion(ctx, h.Images, ref)
 }

@@ -217,7 +217,6 @@ func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger)
 		Deltas:            c.HTTP.Deltas,
 		CheckUpload:       h.checkUpload,
 		CheckPull:         h.manifestChecks(log),
-		CheckDeletion:     h.checkDeletion,
 		Host:              parts.publicURL,
 		Unavailable:       unavailable,
 		Logger:            log,

@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/teamlist"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/logins"
@@ -131,11 +132,27 @@ func (h *history) isProtected(name tagName) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(h.rules)), func(r modelRule) bool { return r.covers(name) })
 }
 
-func (h *history) actor(repository string) string {
+func (h *history) actor(repository string) permit.Actor {
 	if repository == copied && h.isFollowed {
-		return images.FollowActor("hq")
+		return permit.Actor{Way: permit.Follower, Name: images.FollowActor("hq")}
 	}
-	return "dev"
+	return permit.Actor{Way: permit.Client, Name: "dev"}
+}
+
+func (h *history) delete(name tagName, withImage bool) error {
+	ctx, gate := h.T.Context(), h.machine().Gate(h.actor(name.repository))
+	if withImage {
+		image, err := gate.PermitManifest(ctx, name.repository, digest.FromBytes(manifestOf(h.tags[name])))
+		if err != nil {
+			return err
+		}
+		return image.Delete(ctx)
+	}
+	tag, err := gate.PermitTag(ctx, name.repository, name.tag)
+	if err == nil {
+		_, err = tag.Delete(ctx)
+	}
+	return err
 }
 
 // add adds a rule on each machine at the same time, or on only one.
@@ -169,7 +186,7 @@ func (h *history) requirePreview(m *images.Store, written policy.Selection, r mo
 	require.NoError(h.T, err)
 	var want, got []tagName
 	for name := range h.tags {
-		if r.covers(name) && h.actor(name.repository) == "dev" {
+		if r.covers(name) && h.actor(name.repository).Way == permit.Client {
 			want = append(want, name)
 		}
 	}
@@ -194,7 +211,8 @@ func manifestOf(image int) []byte {
 }
 
 func (h *history) put(name tagName, image int) error {
-	request := images.PutManifest{Content: manifestOf(image), MediaType: v1.MediaTypeImageIndex, Tags: []string{name.tag}, By: h.actor(name.repository)}
+	actor := h.actor(name.repository)
+	request := images.PutManifest{Content: manifestOf(image), MediaType: v1.MediaTypeImageIndex, Tags: []string{name.tag}, Way: actor.Way, By: actor.Name}
 	_, err := h.machine().PutManifest(h.T.Context(), name.repository, request)
 	return err
 }
@@ -215,10 +233,8 @@ func (h *history) write() {
 	switch how {
 	case 0:
 		err = h.put(name, h.counter)
-	case 1:
-		err = h.machine().DeleteTag(h.T.Context(), name.repository, name.tag, h.actor(name.repository))
-	case 2:
-		err = h.machine().DeleteManifest(h.T.Context(), name.repository, digest.FromBytes(manifestOf(h.tags[name])), h.actor(name.repository))
+	case 1, 2:
+		err = h.delete(name, how == 2)
 	}
 	if h.isProtected(name) {
 		require.ErrorContains(h.T, err, "is immutable", "%v has changed", name)

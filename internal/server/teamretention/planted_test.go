@@ -27,7 +27,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		{"the preview hides followed repositories", gc + "retention_team.go", "len(team.Retained(e.Name)) > 0", "OLD && !BUG", "the preview is wrong"},
 		{"a cache takes an image's place", gc + "retention_newest.go", "role == label.Auxiliary", "OLD && !BUG", "is lost"},
 		{"a run outlives its rules", gc + "retention_team.go", "if isCurrent", "OLD || BUG", "is lost"},
-		{"immutable tags count", gc + "retention.go", "r.db.CheckDeletable(r.repository, tag) == nil", "(OLD || BUG)", "a0"},
+		{"immutable tags count", gc + "retention.go", "!r.images.Immutable(r.repository, tag)", "(OLD || BUG)", "a0"},
 		{"the pause needs a configured rule", gc + "pause.go", "c.mayHaveRules()", "OLD && !(BUG && len(c.db.Rules().Retention) == 0)", "is lost"},
 		{
 			"the configured rules keep tags", gc + "retention_team.go", "case isExpired[e.Tag]:",

@@ -342,7 +342,7 @@ func (h *Handler) operator(r *route.Request) imageadmin.Operator {
 	o := h.opt.Commands
 	o.By = images.Author(r.Viewer.Name)
 	o.Visible = r.Viewer.MayPull
-	o.KeepsSignatures = !r.Viewer.Admin
+	o.IsAdmin = r.Viewer.Admin
 	o.Audit = func(action string, image images.ImageRef, err error) {
 		r.Audit(access.ImageRecord(action, image).WithOutcome(err))
 		h.reports.DeletionsChanged(image.Repository) // Even a failed change may be partly done.

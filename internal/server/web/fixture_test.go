@@ -299,7 +299,7 @@ func (s *site) fill(repositories, baseSize int) {
 			s.put(name, registrytest.ManifestOf(config, chart), by, "0.9.3")
 		}
 		if s.ago.Load() < int64(20*time.Hour) && version > 0 && i%3 > 0 {
-			_, err := s.images.RemoveImage(s.t.Context(), images.RemoveImage{Repository: repository, Tag: fmt.Sprintf("1.%d.0", i%9), By: "bob"})
+			_, err := imagestest.AsAdmin(s.images, "bob").RemoveImage(s.t.Context(), images.RemoveImage{Repository: repository, Tag: fmt.Sprintf("1.%d.0", i%9)})
 			require.NoError(s.t, err)
 		}
 	}

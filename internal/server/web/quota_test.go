@@ -24,7 +24,7 @@ func TestTeamFreesItsQuota(t *testing.T) {
 	s.images.SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "a", Prefix: "team", Bytes: 10_000}, {Name: "b", Prefix: "other", Bytes: 10_000}}})
 	for _, repository := range []string{"team/app", "other/app"} {
 		s.image(repository, "ci", amd64, []string{"RUN"}, [][]byte{bytes.Repeat([]byte("x"), 5000)}, "1")
-		_, err := s.images.RemoveImage(t.Context(), images.RemoveImage{Repository: repository, Tag: "1"})
+		_, err := imagestest.AsAdmin(s.images, "").RemoveImage(t.Context(), images.RemoveImage{Repository: repository, Tag: "1"})
 		require.NoError(t, err)
 	}
 	s.people.viewer = access.Viewer{Name: "bob", May: func(action, repository string) bool {

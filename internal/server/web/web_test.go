@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -58,7 +59,7 @@ func TestDeletedSpace(t *testing.T) {
 	for _, tag := range []string{"1", "2"} {
 		s.image("shop/app", "ci", v1.Platform{OS: "linux", Architecture: "amd64"}, []string{"COPY"}, [][]byte{[]byte(tag)}, tag)
 	}
-	_, err := s.images.RemoveImage(t.Context(), images.RemoveImage{Repository: "shop/app", Tag: "2", By: "bob"})
+	_, err := imagestest.AsAdmin(s.images, "bob").RemoveImage(t.Context(), images.RemoveImage{Repository: "shop/app", Tag: "2"})
 	require.NoError(t, err)
 	_, body := s.get("/ui/repository/shop/app")
 	require.Contains(t, body, "<b>1</b> <span>tag</span>")
@@ -88,7 +89,7 @@ func TestFirstAnswerForPrograms(t *testing.T) {
 		for _, tag := range []string{"1", "2"} {
 			s.image("shop/app", "ci", v1.Platform{OS: "linux", Architecture: "amd64"}, []string{"COPY"}, [][]byte{[]byte(tag)}, tag)
 		}
-		_, err := s.images.RemoveImage(t.Context(), images.RemoveImage{Repository: "shop/app", Tag: "2", By: "bob"})
+		_, err := imagestest.AsAdmin(s.images, "bob").RemoveImage(t.Context(), images.RemoveImage{Repository: "shop/app", Tag: "2"})
 		require.NoError(t, err)
 		var v SpacePage
 		s.view("/ui/space", &v)
@@ -124,7 +125,7 @@ func TestNothingIsRevealed(t *testing.T) {
 	layer := [][]byte{[]byte("a layer that both have")}
 	s.image("public/app", "ci", amd64, []string{"RUN"}, layer, "1")
 	s.image("secret/app", "ci", amd64, []string{"RUN"}, layer, "1", "2")
-	_, err := s.images.RemoveImage(t.Context(), images.RemoveImage{Repository: "secret/app", Tag: "2", By: "bob"})
+	_, err := imagestest.AsAdmin(s.images, "bob").RemoveImage(t.Context(), images.RemoveImage{Repository: "secret/app", Tag: "2"})
 	require.NoError(t, err)
 	s.people.viewer = access.Viewer{Name: "carol", May: func(_, repository string) bool { return strings.HasPrefix(repository, "public/") }}
 	for _, path := range []string{"/ui/", "/ui/?q=secret", "/ui/?in=secret/", "/ui/repository/public/app", "/ui/image/public/app:1", "/ui/deleted", "/ui/space"} {

@@ -28,6 +28,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -256,7 +257,9 @@ func (m *crashModel) operate(byRequest bool, operation func()) {
 func (m *crashModel) request(writes int64) {
 	ctx, s, n := m.t.Context(), m.running.store, m.rng.IntN(10)
 	if n >= 8 {
-		m.operate(true, func() { _, _ = s.RemoveRepository(ctx, images.RemoveRepository{Repository: "app", By: "alice"}) })
+		m.operate(true, func() {
+			_, _ = imagestest.AsAdmin(s, "alice").RemoveRepository(ctx, images.RemoveRepository{Repository: "app"})
+		})
 	}
 	m.running.writesLeft.Store(writes)
 	m.operate(true, func() {
@@ -280,7 +283,7 @@ func (m *crashModel) changeLocally() {
 		case 0, 1:
 			m.push(m.local, images.PutManifest{By: "(root)"})
 		case 2:
-			m.push(m.local, images.PutManifest{By: db.ByImport, Imported: true})
+			m.push(m.local, images.PutManifest{By: db.ByImport, Imported: true, Way: permit.FileImport})
 		case 3: // A follower's first copy has the same user as its other changes.
 			m.push(m.local, images.PutManifest{By: "alice", Unreported: true})
 		case 4:

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/buildtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
@@ -79,7 +80,7 @@ func requireUses(t *testing.T, h *buildtest.History, want []*buildtest.Manifest,
 func TestUsesCoverRemovedRepositoriesAndNameUnreadableOnes(t *testing.T) {
 	f := newFixture(t, Options{})
 	image := f.push("app", "1")
-	_, err := f.images.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "app"})
+	_, err := imagestest.AsAdmin(f.images, "").RemoveRepository(t.Context(), images.RemoveRepository{Repository: "app"})
 	require.NoError(t, err)
 	f.push("broken", "1")
 	f.failReads(db.ManifestKey("broken", ""), errors.New("unreadable"))

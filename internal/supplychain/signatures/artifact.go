@@ -23,9 +23,9 @@ import (
 // The artifact types of signatures, and the media types of their layers.
 const (
 	TypeCosign         = "application/vnd.dev.cosign.simplesigning.v1+json" // cosign's legacy format
-	TypeCosignReferrer = "application/vnd.dev.cosign.artifact.sig.v1+json"
-	TypeBundle         = "application/vnd.dev.sigstore.bundle" // a prefix; a version follows it
-	TypeNotation       = "application/vnd.cncf.notary.signature"
+	TypeCosignReferrer = images.TypeCosignReferrer
+	TypeBundle         = images.TypeBundle
+	TypeNotation       = images.TypeNotation
 	TypeNotationJWS    = "application/jose+json"
 	TypeNotationCOSE   = "application/cose"
 )
@@ -131,11 +131,6 @@ func LocationOfTag(name string) Location {
 		return InSignatureTag
 	}
 	return 0
-}
-
-// IsSignatureType reports whether a referrer with this artifact type may hold a signature.
-func IsSignatureType(artifactType string) bool {
-	return artifactType == TypeCosignReferrer || artifactType == TypeNotation || strings.HasPrefix(artifactType, TypeBundle)
 }
 
 // FormatOf returns the signature format that the artifact type and the layer's media type indicate,

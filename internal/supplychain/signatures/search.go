@@ -169,7 +169,7 @@ func (v *Verifier) candidates(ctx context.Context, q *Query) iter.Seq2[candidate
 			}
 			for _, x := range page {
 				after = x.Digest
-				if IsSignatureType(x.ArtifactType) && !yield(candidate{x.Digest, InReferrers}, nil) {
+				if images.IsSignatureType(x.ArtifactType) && !yield(candidate{x.Digest, InReferrers}, nil) {
 					return
 				}
 			}

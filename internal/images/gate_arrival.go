@@ -1,0 +1,97 @@
+package images
+
+import (
+	"context"
+	"errors"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/permit"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// CheckBlocks refuses to store a blocked image, its copy, or a build on it. PutManifest calls it
+// too, so other callers only save the transfer of the layers.
+func (g *Gate) CheckBlocks(ctx context.Context, repository string, m *Manifest) error {
+	l, err := g.denylist(ctx)
+	if err != nil {
+		return err
+	}
+	e, err := g.blockOf(ctx, l, repository, m)
+	if err != nil {
+		return err
+	}
+	return denylist.Check(e)
+}
+
+// denylist returns the blocks that the actor obeys.
+func (g *Gate) denylist(ctx context.Context) (*denylist.List, error) {
+	s := g.store
+	switch {
+	case !g.actor.Obeys(permit.Blocks):
+		return nil, nil
+	case g.actor.Way == permit.Undelete:
+		// The restore period keeps running, so damage must not stop an undelete.
+		return s.StoredDenylist(ctx)
+	case !s.denylist.isOn.Load() && s.denylist.current.Load() == nil: // the first change of a command
+		if err := s.ReadDenylist(ctx); err != nil && !kv.IsDamage(err) {
+			return nil, err
+		}
+	}
+	return s.Denylist(ctx), nil
+}
+
+// blockOf returns the entry of l that covers a manifest, or nil. It reads the image's configuration
+// only while an entry has a fingerprint.
+func (g *Gate) blockOf(ctx context.Context, l *denylist.List, repository string, m *Manifest) (*denylist.Entry, error) {
+	if l.IsEmpty() {
+		return nil, nil
+	}
+	place := denylist.Place{Repository: repository}
+	switch g.actor.Way {
+	case permit.Undelete:
+		return l.OfManifest(l.PlaceOf(repository, m), m), nil
+	case permit.Follower: // It keeps the tags of the images that only its source blocks.
+		return l.OfManifest(denylist.Place{}, m), nil
+	}
+	if e := l.OfManifest(place, m); e != nil {
+		return e, nil
+	}
+	described := m.Document().Config
+	if !l.HasFingerprints() || described == nil {
+		return nil, nil
+	}
+	config, err := g.store.Blob(ctx, repository, described.Digest)
+	if errors.Is(err, ErrBlobUnknown) {
+		return nil, nil // The push reports everything that is missing.
+	}
+	if err != nil {
+		return nil, err
+	}
+	build, err := ReadBuild(ctx, config)
+	if errors.Is(err, ErrConfigTooLarge) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return l.OfBuild(build), nil
+}
+
+// CheckPurgedManifest fails with ErrPurged if the actor must not bring a manifest back. Code that
+// copies images calls it before it transfers them.
+func (g *Gate) CheckPurgedManifest(ctx context.Context, repository string, d digest.Digest) error {
+	if !g.actor.Obeys(permit.Purges) {
+		return nil
+	}
+	return g.store.CheckNotPurged(ctx, repository, d)
+}
+
+// CheckPurgedBlob is like CheckPurgedManifest for a blob.
+func (g *Gate) CheckPurgedBlob(ctx context.Context, repository string, d digest.Digest) error {
+	if permit.Of(permit.Purges, g.actor.Way).Effect == permit.EnforceManifest {
+		return nil
+	}
+	return g.CheckPurgedManifest(ctx, repository, d)
+}
