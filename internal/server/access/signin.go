@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/go-jose/go-jose/v4/jwt"
@@ -81,13 +80,12 @@ func (a *Authorizer) SignedIn(ctx context.Context, session string) (Identity, er
 		return Identity{}, fmt.Errorf("%w: %w", ErrSessionUnchecked, err)
 	}
 	id, err := a.checkSession(ctx, c.identity(), sessionOf(session, &c))
-	isOfSignIn := c.FollowsSignIn || strings.HasPrefix(c.Credential, PersonPrefix)
 	isInvalid := errors.Is(err, ErrRefused) || errors.Is(err, ErrUnknown)
 	switch {
 	case err == nil:
 		id.User = a.withTeams(ctx, id.User)
 		return id, nil
-	case isOfSignIn && !isInvalid:
+	case c.FollowsSignIn && !isInvalid:
 		return Identity{}, fmt.Errorf("%w: %w", ErrSessionUnchecked, err)
 	}
 	return Identity{}, err

@@ -119,9 +119,6 @@ func (s *Store) checkPerson(ctx context.Context, id access.Identity) error {
 const noSignIn = "the registry has no record of the last sign-in, so sign in again"
 
 // WithGroups implements access.SignIns. The groups of a token are at most cacheLifetime old.
-//
-// It ignores id.FollowsSignIn, because the sessions and bearer tokens of older versions of the
-// program lack that mark.
 func (s *Store) WithGroups(ctx context.Context, id access.Identity) (access.Identity, error) {
 	ctx = kv.ForCredentials(ctx)
 	var groups []string

@@ -148,18 +148,13 @@ func (c *company) signIn(m machine, who access.Identity) {
 		require.NoError(c.t, err)
 		c.credentials = append(c.credentials, credential{kind, secret, who, needsSignIn, kind != webSession && !needsSignIn})
 	}
-	asBefore := who // Older versions put the groups into the session.
-	asBefore.FollowsSignIn = false
-	for _, id := range []access.Identity{who, asBefore} {
-		if c.staleFor == access.PersonPrefix {
-			id = asBefore
-		}
-		session, err := m.Session(ctx, id)
-		add(webSession, session, false, err)
-	}
+	id := who
+	id.FollowsSignIn = c.staleFor != access.PersonPrefix // That planted bug needs groups in the session.
+	session, err := m.Session(ctx, id)
+	add(webSession, session, false, err)
 	_, password, err := m.tokens.Create(ctx, Token{For: who.User, OwnerCredential: who.Credential, SignIn: true})
 	add(personalToken, password, true, err)
-	_, session, err := m.SignIn(httptest.NewRequest(http.MethodPost, "/ui/login", nil), "token", password)
+	_, session, err = m.SignIn(httptest.NewRequest(http.MethodPost, "/ui/login", nil), "token", password)
 	add(webSession, session, true, err)
 	add(bearerToken, c.bearerFor(m, password), true, nil)
 	_, exchanged, err := m.tokens.Create(ctx, Token{For: who.User, Expires: time.Now().Add(time.Hour)})
