@@ -19,7 +19,7 @@ type epoch struct {
 func currentEpoch() (epoch, error) {
 	var usage unix.Rusage
 	err := unix.Getrusage(unix.RUSAGE_SELF, &usage)
-	return epoch{diskReads: usage.Inblock, opens: watcher().count()}, err
+	return epoch{diskReads: usage.Inblock, opens: watcher.count()}, err
 }
 
 // isCached reports whether the page cache has the entire range.
@@ -62,7 +62,7 @@ func identify(fd uintptr) (fileID, error) {
 // openWatcher knows which files are open only in their owner's descriptor.
 type openWatcher struct {
 	mu      sync.Mutex
-	inotify int    // negative if there is none, which makes every probe fail
+	inotify int    // negative while there is none, which makes every probe fail
 	opens   uint64 // grows after each open or removal of a watched file
 	// probes has the results since opens has last grown. Each is zero for a private file, and
 	// otherwise the time of the failure.
@@ -77,15 +77,16 @@ const (
 	maxProbes = 1 << 16
 )
 
-var watcher = sync.OnceValue(func() *openWatcher {
-	fd, _ := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
-	return &openWatcher{inotify: fd, probes: make(map[fileID]time.Time)}
-})
+var watcher = &openWatcher{inotify: -1, probes: make(map[fileID]time.Time)}
 
 // count returns w.opens. The kernel queues an event before the open returns.
 func (w *openWatcher) count() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.inotify < 0 { // This is the first call, or the process has lacked descriptors so far.
+		w.inotify, _ = unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
+		clear(w.probes)
+	}
 	for {
 		n, err := unix.Read(w.inotify, w.events[:])
 		if errors.Is(err, unix.EAGAIN) {

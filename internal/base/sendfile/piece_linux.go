@@ -79,7 +79,10 @@ func (p *Piece) attempt(socket int) error {
 	n, err := pipe.drain(socket)
 	p.pos += n
 	p.left -= n
-	return err
+	if err == nil || errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EPIPE) || errors.Is(err, unix.ECONNRESET) {
+		return err
+	}
+	return ErrDeclined // A seccomp profile may deny splice. An ordinary write finds a broken socket.
 }
 
 // pipe holds references to pages.
@@ -113,10 +116,13 @@ func (p *pipe) fill(file uintptr, pos, n int64) bool {
 	return p.length > 0
 }
 
+// splice lets tests deny the system call.
+var splice = unix.Splice
+
 // drain moves the pipe's bytes to a descriptor until it is empty or an error occurs.
 func (p *pipe) drain(to int) (moved int64, err error) {
 	for p.length > 0 {
-		n, err := unix.Splice(p.reader, nil, to, nil, int(p.length), unix.SPLICE_F_NONBLOCK)
+		n, err := splice(p.reader, nil, to, nil, int(p.length), unix.SPLICE_F_NONBLOCK)
 		if errors.Is(err, unix.EINTR) {
 			continue
 		}
@@ -129,11 +135,20 @@ func (p *pipe) drain(to int) (moved int64, err error) {
 	return moved, nil
 }
 
-// nullDevice is negative if it cannot be opened. Pipes with unsent bytes are then closed.
-var nullDevice = sync.OnceValue(func() int {
-	fd, _ := unix.Open(os.DevNull, unix.O_WRONLY|unix.O_CLOEXEC, 0)
-	return fd
-})
+var null = struct {
+	mu sync.Mutex
+	fd int
+}{fd: -1}
+
+// nullDevice is negative while it cannot be opened. Pipes with unsent bytes are then closed.
+func nullDevice() int {
+	null.mu.Lock()
+	defer null.mu.Unlock()
+	if null.fd < 0 {
+		null.fd, _ = unix.Open(os.DevNull, unix.O_WRONLY|unix.O_CLOEXEC, 0)
+	}
+	return null.fd
+}
 
 // release discards the unsent bytes, and keeps the pipe for another attempt.
 func (p *pipe) release() {

@@ -48,5 +48,5 @@ func SenderOf(w io.Writer) Sender {
 var bytesSent atomic.Int64
 
 // BytesSent returns how many bytes this process has sent from the page cache. Clients see no
-// difference, so tests need this number to tell which path a download has taken.
+// difference, so only this number tells which path the downloads take.
 func BytesSent() int64 { return bytesSent.Load() }

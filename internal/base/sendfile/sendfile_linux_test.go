@@ -317,3 +317,40 @@ func TestStalledAndClosedClientsAreErrors(t *testing.T) {
 	require.NoError(t, errors.Join(s.server.SetWriteDeadline(time.Time{}), s.client.Close()))
 	require.ErrorIs(t, firstError(), unix.EPIPE)
 }
+
+func TestDeniedSpliceIsDeclined(t *testing.T) {
+	s := store(t, pieceSize)
+	t.Cleanup(func() { splice = unix.Splice })
+	for _, denial := range []error{unix.EPERM, unix.EACCES, unix.ENOSYS, unix.EINVAL, unix.ENOMEM} {
+		calls := 0
+		splice = func(int, *int64, int, *int64, int, int) (int64, error) {
+			calls++
+			return -1, denial
+		}
+		for try := 0; calls == 0; try++ {
+			require.Less(t, try, maxTries)
+			s.read()
+			require.ErrorIs(t, s.pull(), ErrDeclined)
+		}
+	}
+	splice = unix.Splice
+	s.underVerdict() // No denied byte is left in a pipe.
+}
+
+func TestLackOfDescriptorsPasses(t *testing.T) {
+	s := store(t, pieceSize)
+	previous := watcher
+	watcher = &openWatcher{inotify: -1, opens: previous.count() + 1, probes: make(map[fileID]time.Time)}
+	t.Cleanup(func() {
+		assert.NoError(t, unix.Close(watcher.inotify))
+		previous.opens = watcher.opens + 1
+		watcher = previous
+	})
+	var limit unix.Rlimit
+	require.NoError(t, unix.Getrlimit(unix.RLIMIT_NOFILE, &limit))
+	require.NoError(t, unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Max: limit.Max}))
+	_, err := s.verify(0, pieceSize)
+	require.NoError(t, unix.Setrlimit(unix.RLIMIT_NOFILE, &limit))
+	require.ErrorIs(t, err, ErrDeclined)
+	s.underVerdict()
+}

@@ -90,7 +90,7 @@ func (c Content) Verify(offset, n int, buffer []byte) (*Piece, error) {
 		if err != nil {
 			return
 		}
-		if !watcher().isPrivate(fd, id) {
+		if !watcher.isPrivate(fd, id) {
 			return
 		}
 		p.verdict = verdictOf(place{id, start + int64(group)}, now)

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/storemetrics"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sendfile"
 )
 
 // descs holds the descriptors of all metrics that are read at scrape time. The function desc
@@ -57,6 +58,8 @@ var (
 	storeRecords  = desc("store_records", "Records of a group in the embedded node.", "group")
 	storeReadOnly = desc("store_read_only", "Whether a group in the embedded node is read-only: 1 or 0.", "group")
 
+	sendfileBytes = desc("http_sendfile_bytes_total", "Bytes of response bodies that the kernel has sent from the page cache, without a copy.")
+
 	mirrorRequests = desc("mirror_requests_total", "Requests for manifests and blobs to a pull-through cache: "+
 		"served from the cache (hit), fetched from upstream (miss), or tags served from the cache because upstream was unreachable (stale).", "result")
 	mirrorLimit   = desc("mirror_pulls_limit", "Pulls that an upstream registry permits in a period, if it says so, as Docker Hub does.", "registry")
@@ -91,6 +94,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		storemetrics.CollectProblems(ch, c.s.Problems())
 	}
 	collectScans(ch, c.scans.Load())
+	ch <- count(sendfileBytes, uint64(sendfile.BytesSent()))
 	if c.s.Health != nil {
 		storemetrics.CollectHealth(ch, c.s.Health())
 	}
