@@ -156,7 +156,7 @@ func renderChart(t *testing.T, values string, flags ...string) string {
 	t.Helper()
 	dir := t.TempDir()
 	must(t, nil, "helm", "package", "../deploy/helm", "--version", "1.0.0", "--destination", dir)
-	flags = append(flags, "--kube-version", "1.31", "--set", values)
+	flags = append(flags, "--kube-version", "1.31", "--set", "generateSecrets=true", "--set", values)
 	return must(t, nil, "helm", append([]string{"template", "images", filepath.Join(dir, "elliptics-registry-1.0.0.tgz")}, flags...)...)
 }
 

@@ -160,7 +160,8 @@ func compareCharts(t *testing.T, _ release) observer {
 			name, values, _ := strings.Cut(line, ": ")
 			file := filetest.Temp(t, "values.yaml", values)
 			rendered, err := command(t, []string{"KUBECONFIG=" + filepath.Join(t.TempDir(), "none")},
-				"helm", "template", "registry", filepath.Join(r.source, "deploy", "helm"), "--kube-version", "1.31.0", "--values", file)
+				"helm", "template", "registry", filepath.Join(r.source, "deploy", "helm"), "--kube-version", "1.31.0", "--values", file,
+				"--set", "generateSecrets=true")
 			b[name+": renders"] = fmt.Sprint(err == nil)
 			if err != nil {
 				t.Log(err)

@@ -232,7 +232,7 @@ func fromChart(flags string) shippedFile {
 		if _, err := exec.LookPath("helm"); err != nil {
 			t.Skip("helm is not installed")
 		}
-		args := append([]string{"template", "registry", repositoryRoot + "deploy/helm", "--kube-version", "1.31"}, strings.Fields(flags)...)
+		args := append([]string{"template", "registry", repositoryRoot + "deploy/helm", "--kube-version", "1.31", "--set", "generateSecrets=true"}, strings.Fields(flags)...)
 		helm := exec.CommandContext(t.Context(), "helm", args...)
 		var messages strings.Builder
 		helm.Stderr = &messages

@@ -4,6 +4,9 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 fullnameOverride: "" # the name of the Service and the pods; changing it starts with empty volumes
+# true: "helm template" and Argo CD, which cannot read the installed Secrets, generate a new
+# password and cluster secret each time. Use it only for previews; false: they need existingSecret.
+generateSecrets: false
 secretHooks: false # true: hooks create the generated Secrets, so that no rollback restores their old content
 # true: a single server always has the podManagementPolicy Parallel, so that Helm
 # and Argo CD render the same StatefulSet. false: only if Helm has installed it.

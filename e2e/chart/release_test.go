@@ -67,7 +67,7 @@ type volume struct {
 
 // render runs "helm template" with a file for each of the values.
 func render(t *testing.T, values []string) release {
-	helm := exec.CommandContext(t.Context(), "helm", "template", "registry", "../../deploy/helm", "--set", "fullnameOverride=registry")
+	helm := exec.CommandContext(t.Context(), "helm", "template", "registry", "../../deploy/helm", "--set", "fullnameOverride=registry,generateSecrets=true")
 	for _, text := range values {
 		helm.Args = append(helm.Args, "-f", filetest.Temp(t, "values.yaml", text))
 	}

@@ -70,6 +70,9 @@ func templateExactly(t *testing.T, values string, cluster installed) (map[string
 	if err != nil {
 		t.Fatal(err)
 	}
+	if _, isSet := given["generateSecrets"]; !isSet && cluster == nil {
+		given["generateSecrets"] = true
+	}
 	all, err := chartutil.ToRenderValues(chart, given, chartutil.ReleaseOptions{Name: "images", Namespace: "registry", IsUpgrade: len(cluster) > 0}, nil)
 	if err != nil {
 		return nil, err // from values.schema.json
@@ -88,6 +91,24 @@ func render(t *testing.T, values string, cluster ...runtime.Object) manifest {
 		t.Fatal(err)
 	}
 	return decode(t, rendered)
+}
+
+func TestRenderingWithoutAClusterReplacesNoSecret(t *testing.T) {
+	const base = "{generateSecrets: false, url: 'https://a', "
+	for values, want := range map[string]string{
+		"}": "set auth.existingSecret",
+		"auth: {existingSecret: users}, cluster: {replicas: 3}}":                         "set cluster.existingSecret",
+		"auth: {existingSecret: users}, cluster: {replicas: 3, existingSecret: secret}}": "",
+		"auth: {enabled: false}}": "",
+	} {
+		_, err := templateExactly(t, base+values, nil)
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
+			t.Errorf("%s: got %v, want %q", values, err, want)
+		}
+		if _, err := templateExactly(t, base+values, installed{}); err != nil {
+			t.Errorf("%s, in an empty cluster: %v", values, err)
+		}
+	}
 }
 
 // objects returns the rendered objects as one YAML stream.

@@ -51,6 +51,8 @@ templates therefore read such sections as in ($v.bucket).url, which tolerates a 
 {{- $machines = append $machines (printf "%s-%d" (include "registry.name" $) $i) -}}
 {{- end -}}
 {{- $elliptics = merge $elliptics (dict "cluster" $machines "secret" "/etc/elliptics-registry/cluster.secret") -}}
+{{- /* The Service reaches a pod without a quorum only through service.onlyPod. */ -}}
+{{- $_ := set $elliptics "stalereads" "digests" -}}
 {{- end -}}
 {{- $http := dict "addr" ":5000" "draintimeout" "25s" -}}
 {{- with $v.url -}}

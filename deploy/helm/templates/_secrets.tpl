@@ -24,11 +24,26 @@ A Secret remains an ordinary object in these cases:
 {{- if and $installed.data (or $canLeave (hasKey $live "helm.sh/hook")) -}}
 {{- $_ := set $annotations "helm.sh/hook" ($root.Release.IsUpgrade | ternary "pre-install" "pre-upgrade") -}}
 {{- else if or $installed (not $root.Values.secretHooks) -}}
-{{- /* A new namespace may have no ConfigMap yet, but only a connected Helm gets a list. */ -}}
-{{- else if or (include "registry.connected" $root) (lookup "v1" "ConfigMap" $root.Release.Namespace "") -}}
+{{- else if include "registry.seesSecrets" $root -}}
 {{- $_ := set $annotations "helm.sh/hook" "pre-install,pre-upgrade" -}}
 {{- end -}}
 {{- toJson $annotations -}}
+{{- end -}}
+
+{{/*
+Not empty if a Secret that lookup does not find is really missing. A new namespace may have no
+ConfigMap yet, but only a connected Helm gets a list.
+*/}}
+{{- define "registry.seesSecrets" -}}
+{{- if or (include "registry.connected" .) (lookup "v1" "ConfigMap" .Release.Namespace "") -}}true{{- end -}}
+{{- end -}}
+
+{{/* Fails if a generated Secret could replace an installed one: (list . "auth"), with the section of its existingSecret. */}}
+{{- define "registry.checkGeneration" -}}
+{{- $root := index . 0 -}}
+{{- if not (or $root.Values.generateSecrets (include "registry.seesSecrets" $root)) -}}
+{{- fail (printf "without access to Kubernetes, each rendering would replace the installed secret: set %s.existingSecret to its name, or for a preview, add --set generateSecrets=true" (index . 1)) -}}
+{{- end -}}
 {{- end -}}
 
 {{/* One line for each generated Secret that is still an ordinary object. */}}

@@ -1,6 +1,6 @@
 {{/* The top-level keys of values.schema.json, which templates cannot read. */}}
 {{- define "registry.keys" -}}
-["image", "imagePullSecrets", "fullnameOverride", "secretHooks", "parallelPods", "cluster", "nodes", "replicas", "persistence", "bucket", "url", "auth", "tls", "config",
+["image", "imagePullSecrets", "fullnameOverride", "generateSecrets", "secretHooks", "parallelPods", "cluster", "nodes", "replicas", "persistence", "bucket", "url", "auth", "tls", "config",
 "configSecret", "env", "envFrom", "service", "ingress", "httpRoute", "metrics", "maintenance", "backup", "probe", "scanner", "resources",
 "serviceAccount", "userID", "seLinuxLevel", "nodeSelector", "tolerations", "affinity", "topologySpreadConstraints", "podLabels", "priorityClassName",
 "podAnnotations", "extraVolumes", "extraVolumeMounts", "global", "enabled"]

@@ -2,6 +2,7 @@
 {{- $name := include "registry.name" . }}
 {{- if not .Values.cluster.existingSecret }}
 {{- $installed := lookup "v1" "Secret" .Release.Namespace (include "registry.secret" .) }}
+{{- if not $installed.data }}{{ include "registry.checkGeneration" (list . "cluster") }}{{ end }}
 # Upgrades and rollbacks keep this secret. To rotate it, see docs/guide/09-cluster.md.
 apiVersion: v1
 kind: Secret

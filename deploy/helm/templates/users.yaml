@@ -3,6 +3,7 @@
 {{- $installed := lookup "v1" "Secret" .Release.Namespace $name }}
 {{- $data := $installed.data }}
 {{- if not $data }}
+{{- include "registry.checkGeneration" (list . "auth") }}
 {{- $password := randAlphaNum 24 }}
 {{- $data = dict "password" (b64enc $password) "htpasswd" (htpasswd "admin" $password | b64enc) }}
 {{- end }}
