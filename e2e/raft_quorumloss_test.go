@@ -23,8 +23,8 @@ func pushRunnable(t *testing.T, p *process, repository, tag string) string {
 	return p.api(t).Push(repository, registrytest.ImageFor(runtime.GOARCH, layer), tag).Digest.String()
 }
 
-// While two of three machines are down, containerd can pull by digest from the third machine. It
-// can also pull by tag, once the operator has opted in.
+// While two of three machines are down, containerd can pull from the third machine by digest, or
+// also by tag, once the operator has opted in.
 func TestContainerdPullsWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	w := startFormed(t, "elliptics-registry", 1)
@@ -41,11 +41,16 @@ func TestContainerdPullsWithoutQuorum(t *testing.T) {
 	w.registries[0].kill()
 	w.registries[1].kill()
 	out, err := pull("@" + first)
-	require.NoError(t, err, out)
+	require.ErrorContains(t, fmt.Errorf("%s: %w", out, err), "503")
 
-	// The machine starts alone, as after a power failure.
-	last.kill()
-	w.start(last)
+	file := last.args[len(last.args)-1]
+	text := filetest.Read(t, file)
+	restartWith := func(staleReads string) {
+		last.kill()
+		filetest.Write(t, file, strings.Replace(text, "embedded:", "stalereads: "+staleReads+", embedded:", 1))
+		w.start(last)
+	}
+	restartWith("digests")
 	out, err = pull("@" + second)
 	require.NoError(t, err, out)
 	out, err = pull(":c")
@@ -53,10 +58,7 @@ func TestContainerdPullsWithoutQuorum(t *testing.T) {
 	body := last.api(t).Expect(http.StatusOK, http.MethodGet, "/readyz", nil).Text()
 	require.Contains(t, body, `"degraded"`)
 
-	last.kill()
-	file := last.args[len(last.args)-1]
-	filetest.Write(t, file, strings.Replace(filetest.Read(t, file), "embedded:", "stalereads: all, embedded:", 1))
-	w.start(last)
+	restartWith("all")
 	out, err = pull(":c")
 	require.NoError(t, err, out)
 }

@@ -53,12 +53,16 @@ func startSurvivor(t *testing.T, edit func(string) string) (m *clitest.Member, i
 	return m, image, token
 }
 
-// Without a quorum, logins with a password still work, but stored tokens do not. A mirror passes
-// images that it has not cached through from the upstream.
+func withStaleReads(mode string) func(config string) string {
+	return func(s string) string { return strings.Replace(s, "embedded:", "stalereads: "+mode+", embedded:", 1) }
+}
+
+// With stale reads of digests, logins with a password still work without a quorum, but stored
+// tokens do not. A mirror passes images that it has not cached through from the upstream.
 func TestAccessWithoutQuorum(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	m, image, token := startSurvivor(t, func(s string) string { return s })
+	m, image, token := startSurvivor(t, withStaleReads("digests"))
 	byDigest := "/v2/app/manifests/" + image.String()
 	require.Equal(t, http.StatusOK, m.Get(byDigest, "s3cr3t").StatusCode)
 	require.Equal(t, http.StatusUnauthorized, m.Get(byDigest, "wrong").StatusCode)
@@ -89,7 +93,7 @@ func TestAccessWithoutQuorum(t *testing.T) {
 func TestAccessWithAllStaleReads(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	m, image, token := startSurvivor(t, func(s string) string { return strings.Replace(s, "embedded:", "stalereads: all, embedded:", 1) })
+	m, image, token := startSurvivor(t, withStaleReads("all"))
 	require.Equal(t, http.StatusOK, m.Get("/v2/app/manifests/latest", token).StatusCode)
 	require.Equal(t, http.StatusOK, m.Get("/v2/app/tags/list", token).StatusCode)
 	require.Equal(t, http.StatusOK, m.Get("/v2/app/referrers/"+image.String(), token).StatusCode)
@@ -130,6 +134,14 @@ func TestQuorumLossManual(t *testing.T) {
 			assert.NotContains(t, r.ErrOut, "group", args)
 		})
 	}
+	for _, path := range []string{"/v2/app/manifests/" + image.String(), "/readyz"} {
+		require.Contains(t, m.API().Expect(http.StatusServiceUnavailable, "GET", path, nil, "Accept", clitest.OciImage).Text(), "quorum", path)
+	}
+	commands.Wait()
+
+	byDefault := filetest.Read(t, m.Config)
+	m.Restart(withStaleReads("digests"))
+	m.Await("/readyz")
 	warning := m.API().Expect(http.StatusOK, "GET", "/v2/app/manifests/"+image.String(), nil, "Accept", clitest.OciImage).Header.Get("Warning")
 	require.NotEmpty(t, warning)
 	require.Contains(t, text, "Warning: "+warning)
@@ -140,7 +152,7 @@ func TestQuorumLossManual(t *testing.T) {
 	} {
 		require.Contains(t, m.API().Expect(want, "GET", path, nil, "Accept", clitest.OciImage).Text(), noQuorum, path)
 	}
-	commands.Wait()
+	m.Restart(func(string) string { return byDefault })
 
 	rescued := filepath.Join(t.TempDir(), "rescued")
 	here := strings.NewReplacer("/var/backups/rescued", rescued, "/etc/elliptics-registry/config.yml", m.Config)

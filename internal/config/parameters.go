@@ -62,7 +62,7 @@ type Parameters struct {
 	// members. If it is "", the member listens on all interfaces, and uses the port of its own
 	// entry in Cluster.
 	ClusterListen string
-	// StaleReads selects what a cluster member serves without a quorum. "" means StaleDigests.
+	// StaleReads selects what a cluster member serves without a quorum. "" means StaleNone.
 	StaleReads StaleReads
 	// AcceptLoss lets the embedded node start even if some of its data files are missing. It comes
 	// from a command-line flag and applies to one start; it is not a configuration key.

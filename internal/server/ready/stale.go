@@ -20,7 +20,7 @@ const staleWarning = `299 - "the registry has no quorum; this response may be ou
 
 // servesStale reports whether a registry is a cluster member that may serve pulls without a quorum.
 func servesStale(p *config.Parameters) bool {
-	return len(p.Cluster) > 0 && p.StaleReads != config.StaleNone
+	return len(p.Cluster) > 0 && (p.StaleReads == config.StaleDigests || p.StaleReads == config.StaleAll)
 }
 
 // TolerateStale returns a context that lets a cluster member read its local data without a quorum,
