@@ -27,10 +27,10 @@ import (
 
 const (
 	printPolicy = "bucket policy s3://images/production"
-	otherSetup  = "remove bucket.setup once the file is right"
+	otherSetup  = `remove the key "setup" once the file is right`
 )
 
-var setupLine = regexp.MustCompile(`(?m)^  setup: .*\n`)
+var setupLine = regexp.MustCompile(`(?m)^setup: .*\n`)
 
 func immutableRule(name string) string {
 	return "policy: {immutable: [{name: " + name + ", repositories: ['**'], tags: ['v*']}]}\n"
@@ -69,7 +69,7 @@ func TestRunbookForALostConfiguration(t *testing.T) {
 	require.Equal(t, "$EDITOR config.yml", steps[2])
 	text, _, _ := strings.Cut(filetest.Read(t, file), "\npolicy:")
 	policy := regexp.MustCompile(`(?m)^policy:\n( .*\n)+`).FindString(saved)
-	filetest.Write(t, file, setupLine.ReplaceAllString(text, "  history: 30d\n")+"\n"+policy)
+	filetest.Write(t, file, strings.Replace(setupLine.ReplaceAllString(text, ""), "  restore: true", "  history: 30d\n  restore: true", 1)+"\n"+policy)
 	filetest.Write(t, filepath.Join(dir, "htpasswd"), clitest.UsersWith(t, clitest.WorldPassword, teamUsers...))
 	require.Equal(t, servertest.Load(t, old.File()).Config.Policy, servertest.Load(t, file).Config.Policy)
 	serve := strings.Replace(steps[3], "config.yml", file, 1)
@@ -80,6 +80,53 @@ func TestRunbookForALostConfiguration(t *testing.T) {
 	require.Equal(t, asLead, rightsIn("shop", api.As("lea", clitest.WorldPassword)))
 	require.Equal(t, asOutsider, rightsIn("shop", api.As("other", clitest.WorldPassword)))
 	server.Stop()
+}
+
+// However the teams come back, a new file from "init" does not give them to every login.
+func TestNewFileFromInitOpensNothing(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	old := newSiteWithTeams(t, fake)
+	old.startWithTeams()
+	old.Run(0, "bucket sync")
+	export := filepath.Join(t.TempDir(), "export")
+	old.Run(0, "export "+export)
+	old.Stop()
+
+	env := append(bucketVariables(fake.Options.Endpoint), "REGISTRY_BUCKET_ASKOWNER=false")
+	initialize := func(flags ...string) (file, data string) {
+		settings, _ := clitest.Initialize(t, append(flags, "localhost", "--tls", "proxy")...)
+		return settings.File, settings.Storage.Embedded
+	}
+	requireRefused := func(want string, args ...string) {
+		t.Helper()
+		require.Contains(t, clitest.RunProgram(t, env, args...).Expect(t, cli.StatusUsage).ErrOut, want)
+	}
+	serve := func(file string) []string { return []string{"serve", "--listen", "0", "--config", file} }
+
+	file, _ := initialize()
+	filetest.Write(t, file, filetest.Read(t, file)+"bucket: {url: 's3://images/production', restore: true}\n")
+	requireRefused(otherSetup, serve(file)...)
+
+	file, _ = initialize()
+	for _, flag := range []string{"--tokens", "--logins-only"} {
+		requireRefused("lets every login push or delete in teams/", "import", export, flag, "--config", file)
+	}
+	require.NotContains(t, clitest.MustRun(t, "ls", "--config", file).Out, "teams/")
+	file, _ = initialize("--teams")
+	clitest.MustRun(t, "import", export, "--tokens", "--config", file)
+
+	file, data := initialize("--bucket", "s3://images/production")
+	clitest.RunProgram(t, env, "restore", "s3://images/production", "--claim", "--tokens", "--data", data).Expect(t, 0)
+	requireRefused(otherSetup, serve(file)...)
+
+	file, data = initialize()
+	require.NoError(t, os.Rename(filepath.Join(old.Dir, "data"), data))
+	requireRefused(otherSetup, serve(file)...)
+	require.Contains(t, clitest.MustFail(t, "check-config", file), otherSetup)
+	filetest.Write(t, file, setupLine.ReplaceAllString(filetest.Read(t, file), ""))
+	clitest.MustRun(t, "check-config", file)
 }
 
 // A pod without a volume recovers at each start, also at the one that brings it new rules.

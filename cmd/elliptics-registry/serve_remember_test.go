@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -10,10 +11,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
 // With --remember, registries and nodes do not mistake the mount point of an unmounted disk for a
@@ -53,29 +57,13 @@ func TestUnmountedDisk(t *testing.T) {
 			require.NoError(t, os.Remove(file))
 			starts()
 
-			args = slices.Concat(words, []string{"--data", disk, "--remember", file}) // the store is now at a different path
+			args = slices.Concat(words, []string{"--data", disk, "--remember", file}) // a mistyped path
+			require.Contains(t, clitest.RunProgram(t, nil, args...).Expect(t, cli.StatusProblems).ErrOut, "last used "+data+":")
+			require.NoDirExists(t, disk)
+			require.NoError(t, os.Rename(data, disk))
 			starts()
 		})
 	}
-}
-
-// A copy that lies one level too deep leaves the new data directory without a store.
-func TestEmptyStartAtANewPathIsReported(t *testing.T) {
-	longtest.Skip(t)
-	t.Parallel()
-	dir := t.TempDir()
-	old, larger := filepath.Join(dir, "data"), filepath.Join(dir, "larger")
-	statusAt := func(data string) string {
-		p := clitest.StartProgram(t, nil, "serve", "--listen", "0", "--data", data, "--remember", filepath.Join(dir, "known"))
-		defer p.Stop()
-		address := regexp.MustCompile(`localhost:\d+`).FindString(p.NextLine("push to"))
-		return clitest.Run(t, "status", "http://"+address).Out
-	}
-	require.NotContains(t, statusAt(old), "started empty")
-	require.NoError(t, os.Mkdir(larger, 0o700))
-	require.NoError(t, os.Rename(old, filepath.Join(larger, "data")))
-	require.Contains(t, statusAt(larger), old)
-	require.NotContains(t, statusAt(filepath.Join(larger, "data")), "started empty")
 }
 
 func TestRegistryWithLoginsRemembersItsStoreByDefault(t *testing.T) {
@@ -131,4 +119,89 @@ func TestMistypedPathAfterAMoveIsRefused(t *testing.T) {
 	starts(moved)
 	require.NoError(t, os.Remove(refused(moved)))
 	starts(mistyped)
+}
+
+// markerIn returns the file whose removal a refusal advises.
+func markerIn(t *testing.T, refusal clitest.Result) string {
+	_, marker, found := strings.Cut(refusal.Expect(t, cli.StatusProblems).ErrOut, "remove ")
+	require.True(t, found, refusal.ErrOut)
+	return strings.TrimSpace(marker)
+}
+
+func TestEmptiedCacheThatHadBlocksIsRefused(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	data := filepath.Join(t.TempDir(), "data")
+	file := clitest.ConfigOf(t, data, "mirror: {only: true, registries: [{name: example.com, url: 'http://127.0.0.1:1'}]}")
+	env, args := []string{"HOME=" + t.TempDir()}, []string{"serve", "--listen", "0", "--config", file}
+	serveAndEmpty := func(meanwhile func()) {
+		p := clitest.StartProgram(t, env, args...)
+		p.NextLine("stop with")
+		meanwhile()
+		p.Stop()
+		require.NoError(t, os.RemoveAll(data))
+	}
+	serveAndEmpty(func() {})
+	serveAndEmpty(func() { clitest.MustRun(t, "mirror", "block", "example.com/app:bad", "--config", file) })
+	require.NoError(t, os.Remove(markerIn(t, clitest.RunProgram(t, env, args...))))
+	serveAndEmpty(func() {})
+}
+
+func TestEmptiedGroupsAreRefused(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	used, empty := ellipticstest.Start(t, 1, 2, 3), ellipticstest.Start(t, 1, 2, 3)
+	users := filetest.Temp(t, "htpasswd", clitest.UsersWith(t, clitest.WorldPassword, "anna"))
+	file := filepath.Join(t.TempDir(), "config.yml")
+	env, args := []string{"HOME=" + t.TempDir()}, []string{"serve", "--listen", "0", "--config", file}
+	use := func(nodes ...string) {
+		const text = "version: 0.1\nstorage: {elliptics: {nodes: %q, groups: [1, 2, 3], nodeflags: [no_route_list]}}\nauth: {htpasswd: {realm: r, path: %s}}\n"
+		filetest.Write(t, file, fmt.Sprintf(text, strings.Join(nodes, " "), users))
+	}
+	starts := func() {
+		p := clitest.StartProgram(t, env, args...)
+		p.NextLine("stop with")
+		p.Stop()
+	}
+	use(used.Remotes()...)
+	starts()
+
+	use(empty.Remotes()...)
+	marker := markerIn(t, clitest.RunProgram(t, env, args...))
+	use(empty.Remote(0), empty.Remote(1), "127.0.0.1:1:2")
+	require.Equal(t, marker, markerIn(t, clitest.RunProgram(t, env, args...)), "a majority is enough")
+	for i := range empty.Len() {
+		require.Zero(t, empty.Requests(i, wire.CmdWrite), "a refused start writes nothing")
+	}
+
+	use(empty.Remotes()...)
+	clitest.Run(t, "ls", "--config", file)
+	require.Equal(t, marker, markerIn(t, clitest.RunProgram(t, env, args...)), "a command that only reads leaves no store")
+
+	use(used.Remote(0), used.Remote(1), empty.Remote(2))
+	starts()
+
+	use(ellipticstest.Start(t, 1, 2, 3).Remotes()...)
+	require.NoError(t, os.Remove(marker))
+	starts()
+}
+
+func TestNewStoreOnSeveralGroupsNeedsTheKey(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	groups := ellipticstest.Start(t, 1, 2, 3)
+	nodes := clitest.NodesOf(groups)
+	const advice = `"groups: [1, 2, 3]" for a copy in each`
+	file := clitest.ConfigWith(t, nodes)
+	require.Contains(t, clitest.RunProgram(t, nil, "serve", "--listen", "0", "--config", file).Expect(t, cli.StatusUsage).ErrOut, advice)
+	require.Contains(t, clitest.MustFail(t, "check-config", "--connect", file), advice)
+	require.Contains(t, clitest.MustFail(t, "garbage-collect", "--config", file), advice)
+
+	ofPython := clitest.StartProgram(t, nil, "serve", "--listen", "0", "--config", clitest.ConfigWith(t, "elliptics_"+nodes))
+	address := regexp.MustCompile(`localhost:\d+`).FindString(ofPython.NextLine("push to"))
+	registrytest.New(t, "http://"+address).Push("app", registrytest.Image("content"), "1")
+	ofPython.Stop()
+	existing := clitest.StartProgram(t, nil, "serve", "--listen", "0", "--config", file)
+	existing.NextLine("stop with")
+	existing.Stop()
 }

@@ -2,6 +2,7 @@
 # recommended settings; docs/reference/keys.md has the default of each key.
 # Environment variables can set all keys: REGISTRY_HTTP_ADDR=:5000.
 version: 0.1
+#setup: 7GQ2M4XK5ZB3      # a random value from "init"; a store or a backup with rules refuses a file with another value
 
 log:
   level: info             # error, warn, info, debug
@@ -89,6 +90,7 @@ http:
 #      user: repository    # the claim with the user's name; default: sub
 #      groups: teams       # the claim with the user's groups; default: none
 #      signin: false       # true: people sign in at /login, which needs http.host
+#      users: true         # whether "users" in rules includes its logins; default: false with signin, or without claims
 #      clientsecret: secret
 #      scopes: [groups]    # in addition to openid, profile, email
 
@@ -111,7 +113,7 @@ storage:
     #cluster: [reg1, reg2, reg3]            # replicate the embedded node on these machines
     #secret: /etc/elliptics-registry/cluster.secret
     #clusterlisten: 10.0.0.1:5010          # the address for other cluster machines; default: all interfaces
-    #stalereads: all                       # serve tags and accept tokens without a quorum; default: digests
+    #stalereads: all                       # serve tags and accept tokens without a quorum; default: none
 
     # Elliptics servers, instead of embedded, sync, and listen.
     #nodes: [db1:1025, db2:1025, db3:1025]   # or host:port:family, 2 for IPv4 and 10 for IPv6
@@ -308,7 +310,7 @@ health:
 #  stoptimeout: 10s                   # how long a stopping server waits for the backup of its last changes
 #  local: 200GiB                      # keep about this much on each disk, and the other layers only in the bucket; default: everything
 #  restore: true                      # an empty registry recovers from the bucket when it starts; default: it refuses a used bucket
-#  setup: 7GQ2M4XK5ZB3                # a random value from "init"; a recovery is refused unless the backup was made with it
+#  setup: 7GQ2M4XK5ZB3                # the older form of the key setup, which only a recovery checks
 #  askowner: true                     # that recovery is refused if the previous registry still runs; false: it takes over
 #follow:                  # keep copies of other registries' repositories: see docs/recipes/second-site.md
 #  - name: hq

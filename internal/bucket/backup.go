@@ -56,7 +56,7 @@ type Options struct {
 	// If the result is nil, snapshots carry the earlier settings forward. If the function is nil,
 	// they have none.
 	Settings func() *layout.Settings
-	// Setup is the value of bucket.setup. A restored store claims the bucket only if it passes
+	// Setup is the value of the key setup. A restored store claims the bucket only if it passes
 	// CheckSetup.
 	Setup string
 	// Exclusive means that no other process uses the registry's storage. This process can then take

@@ -15,7 +15,7 @@ import (
 var ErrOtherSetup = errors.New("the backup was not made with this configuration, which may lack its rules")
 
 // CheckSetup fails with ErrOtherSetup if the bucket holds a backup that was not made with this
-// value of bucket.setup. An empty value always passes.
+// value of the key setup. An empty value always passes.
 func CheckSetup(ctx context.Context, b *layout.Bucket, setup string) error {
 	if setup == "" {
 		return nil
@@ -38,7 +38,7 @@ func CheckSetup(ctx context.Context, b *layout.Bucket, setup string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf(`%w; copy them from the output of "bucket policy %s", and remove bucket.setup once the file is right`, ErrOtherSetup, b)
+	return fmt.Errorf(`%w; copy them from the output of "bucket policy %s", and remove the key "setup" once the file is right`, ErrOtherSetup, b)
 }
 
 // settings returns the Settings of the next snapshot.

@@ -33,8 +33,7 @@ type Bucket struct {
 	Local Size
 	// Restore makes an empty registry recover from the backup in the bucket when it starts.
 	Restore bool
-	// Setup is a random value from "init". A recovery is refused if the backup was not made with
-	// it, because the file is then a new one, without the lost file's rules.
+	// Setup is the older form of Config.Setup. Only a recovery checks it.
 	Setup string
 	// AskOwner makes a recovery first ask whether the registry that owns the bucket still runs. If
 	// that registry answers, the recovery is refused. Default: true.
@@ -43,6 +42,9 @@ type Bucket struct {
 	// DefaultStopTimeout.
 	StopTimeout time.Duration
 }
+
+// SetupValue returns the value with which "init" has marked the file, under either key, or "".
+func (c *Config) SetupValue() string { return cmp.Or(c.Setup, c.Bucket.Setup) }
 
 // DefaultStopTimeout is the default of Bucket.StopTimeout.
 const DefaultStopTimeout = 10 * time.Second

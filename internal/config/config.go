@@ -53,10 +53,10 @@ type Settings struct {
 	// DistributionRoot is the absolute path of storage.filesystem.rootdirectory if the registry
 	// replaces Distribution (see LoadDistribution), and "" otherwise.
 	DistributionRoot string
-	// PreviousDirectory is the data directory of the previous start if the registry now starts with
-	// an empty one at another path, and "" otherwise. It is known only with --remember.
-	PreviousDirectory string
-	AuthNone          AuthNone
+	// GroupsMarker is the path of a marker file which records that the Elliptics groups have held
+	// this registry's store, or "" if there is none.
+	GroupsMarker string
+	AuthNone     AuthNone
 	// MustRestore means that an empty registry does not start unless its bucket holds a backup. The
 	// flag --restore sets it, but bucket.restore does not.
 	MustRestore bool
@@ -101,8 +101,16 @@ func (s *Settings) InFile(err error) error {
 func (s *Settings) NeedRestart(newer *Settings) []string {
 	return slices.DeleteFunc(changedKeys(s.root, newer.root, ""), func(key string) bool {
 		isInSection := func(section string) bool { return isBelow(key, section) }
-		return slices.ContainsFunc([]string{"loglevel", "log.level", "signatures", "policy", "status", "notifications", accountsKey}, isInSection)
+		return slices.ContainsFunc([]string{"loglevel", "log.level", "setup", "signatures", "policy", "status", "notifications", accountsKey}, isInSection)
 	})
+}
+
+// OmitsGroups reports whether the configuration lists Elliptics nodes, and leaves their groups to
+// the default. It is false for the keys of the Python driver, whose documented default that is.
+func (s *Settings) OmitsGroups() bool {
+	isGiven := func(key string) bool { return !yamldoc.IsNull(s.lookUp(prefix + key)) }
+	isConverted := s.places == nil
+	return !isConverted && isGiven("nodes") && !isGiven("groups") && !isGiven("elliptics_groups")
 }
 
 // SelectsLogFormat reports whether the configuration sets log.formatter or log.accesslog.

@@ -46,11 +46,11 @@ func (d *decoder) needsEnabled(section string, keys ...string) {
 	d.noEffect(!d.given(section+"enabled"), "without "+section+"enabled: true", section, keys...)
 }
 
-// emptyMeansAll warns if a key is set to an empty list. It is for filters in which an empty list
-// selects everything, although it appears to select nothing.
+// emptyMeansAll reports a key that is set to an empty list. It is for filters in which an empty
+// list selects everything, although it appears to select nothing.
 func (d *decoder) emptyMeansAll(key string, list []string) {
 	if d.given(key) && len(list) == 0 {
-		d.warn(key, "an empty list selects everything, like a missing key; list patterns, or remove the key")
+		d.tolerate(key, "an empty list selects everything, like a missing key; list patterns, or remove the key")
 	}
 }
 
@@ -123,6 +123,7 @@ func (d *decoder) checkUpstreamEffects(c *Config) {
 	const helper = "because the credential helper in exec provides the login"
 	d.noEffect(c.Proxy.RemoteURL != "" && c.Proxy.Exec != nil, helper, "proxy.", "username", "password")
 	d.noEffect(len(c.Mirror.Images) == 0, "without mirror.images; the cache fetches every platform that a client pulls", "mirror.", "platforms")
+	d.emptyMeansAll("mirror.platforms", c.Mirror.Platforms)
 	for i, r := range c.Mirror.Registries {
 		section := fmt.Sprintf("mirror.registries[%d].", i)
 		d.noEffect(r.Exec != nil, helper, section, "username", "password")

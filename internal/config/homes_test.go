@@ -15,8 +15,8 @@ import (
 
 // homeLogins returns an auth section with issuers. With local, it also has a password file.
 func homeLogins(t *testing.T, local bool) string {
-	text := issuers + `    - {name: mail, issuer: "https://mail.example.com", audience: r, user: email}
-    - {name: k8s, issuer: "https://kubernetes.default.svc", audience: r}
+	text := issuers + `    - {name: mail, issuer: "https://mail.example.com", audience: r, user: email, users: false}
+    - {name: k8s, issuer: "https://kubernetes.default.svc", audience: r, users: false}
 `
 	if !local {
 		return text

@@ -27,6 +27,20 @@ type OIDC struct {
 	SignIn       bool
 	ClientSecret string
 	Scopes       []string `is:"words"`
+	// Users says whether the entry "users" of rules and teams includes the issuer's logins. See
+	// CountsAsUsers for the default.
+	Users *bool `json:",omitempty"`
+}
+
+// CountsAsUsers reports whether the entry "users" includes the issuer's logins. By default, it does
+// so only for jobs that a claim selects. Any other issuer may admit all of its accounts, such as
+// those of contractors and customers.
+func (o *OIDC) CountsAsUsers() bool {
+	if o.Users != nil {
+		return *o.Users
+	}
+	selectsLogins := func(claim string) bool { return claim != "azp" } // azp names only the client.
+	return !o.SignIn && slices.ContainsFunc(sortedKeys(o.Claims), selectsLogins)
 }
 
 // publicIssuers lists the OIDC issuers from which anyone can get a token for any audience. The
@@ -34,15 +48,21 @@ type OIDC struct {
 var publicIssuers = map[string]struct {
 	claims []string
 	advice string // begins with the value of the first claim
+	// isTolerated lets the registry start without the claim, because an earlier version did.
+	isTolerated bool
 }{
+	"agent.buildkite.com": {
+		claims: []string{"organization_id", "organization_slug"}, advice: "the ID of your organization, or its name in claims.organization_slug", isTolerated: true,
+	},
 	"token.actions.githubusercontent.com": {
-		[]string{"repository_owner_id"}, `the number of your organization, which https://api.github.com/users/NAME has as "id"`,
+		claims: []string{"repository_owner_id"}, advice: `the number of your organization, which https://api.github.com/users/NAME has as "id"`,
 	},
 	"gitlab.com": {
-		[]string{"namespace_id", "groups_direct", "sub"}, "the number of your group for CI jobs, or restrict claims.groups_direct or claims.sub for people",
+		claims: []string{"namespace_id", "groups_direct", "sub"},
+		advice: "the number of your group for CI jobs, or restrict claims.groups_direct or claims.sub for people",
 	},
 	"accounts.google.com": {
-		[]string{"hd", "sub"}, "your domain, or list the IDs of the accounts in claims.sub",
+		claims: []string{"hd", "sub"}, advice: "your domain, or list the IDs of the accounts in claims.sub",
 	},
 }
 
@@ -84,10 +104,7 @@ func (d *decoder) checkOIDC(c *Config) {
 		if o.JWKS != "" && o.SignIn {
 			d.refuse(at+"jwks", "the browser sign-in needs the issuer's own configuration; leave out jwks, or signin")
 		}
-		isRestricted := func(claim string) bool { return len(o.Claims[claim]) > 0 }
-		if p, public := publicIssuers[u.Hostname()]; public && !slices.ContainsFunc(p.claims, isRestricted) {
-			d.missing(at+"claims."+p.claims[0], fmt.Sprintf("; %s issues tokens for this registry to anybody. Give %s", u.Hostname(), p.advice))
-		}
+		d.checkPublicIssuer(at, u.Hostname(), o.Claims)
 		for _, claim := range sortedKeys(o.Claims) {
 			if len(o.Claims[claim]) == 0 {
 				d.missing(at+"claims."+claim, "; give the required value, or a list of values")
@@ -111,6 +128,43 @@ func (d *decoder) checkOIDC(c *Config) {
 		}
 		if strings.HasSuffix(o.Issuer, "/.well-known/openid-configuration") {
 			d.bad(at+"issuer", o.Issuer, "the address before /.well-known")
+		}
+	}
+}
+
+// checkPublicIssuer reports the claims without which strangers could log in.
+func (d *decoder) checkPublicIssuer(at, host string, claims map[string][]string) {
+	isRestricted := func(claim string) bool { return len(claims[claim]) > 0 }
+	if p, isPublic := publicIssuers[host]; isPublic && !slices.ContainsFunc(p.claims, isRestricted) {
+		report := d.refuse
+		if p.isTolerated {
+			report = d.tolerate
+		}
+		report(at+"claims."+p.claims[0], fmt.Sprintf("missing; %s issues tokens for this registry to anybody. Give %s", host, p.advice))
+	}
+	if host == "gitlab.com" && isRestricted("namespace_id") && !isRestricted("job_namespace_id") {
+		const text = "missing; a merge request from your fork has your namespace_id, even if its job runs in a stranger's project; add this to claims: job_namespace_id: [%s]"
+		d.tolerate(at+"claims.job_namespace_id", fmt.Sprintf(text, strings.Join(claims["namespace_id"], ", ")))
+	}
+}
+
+// checkIssuersSayUsers reports each issuer that the entry "users" excludes only by default, if
+// that entry can grant anything. Its operator may expect either answer.
+func (k *rulesChecker) checkIssuersSayUsers(rules *policy.Rules) {
+	var reason string
+	switch rule := rules.RuleNamingUsers(); {
+	case rule != "":
+		reason = fmt.Sprintf(`the rule %q names "users"`, rule)
+	case rules.Access.HasTeams():
+		reason = `teams can name "users"`
+	default:
+		return
+	}
+	const text = `missing; %s, which does not include the logins of %s; add "users: false" to this issuer to confirm that, ` +
+		`or "users: true" to include every account there that its claims admit`
+	for i, o := range k.config.Auth.OIDC {
+		if o.Users == nil && !o.CountsAsUsers() {
+			k.tolerate(fmt.Sprintf("%s[%d].users", issuersKey, i), fmt.Sprintf(text, reason, o.Name))
 		}
 	}
 }

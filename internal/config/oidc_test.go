@@ -1,11 +1,14 @@
 package config_test
 
 import (
+	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
 func TestOIDC(t *testing.T) {
@@ -77,5 +80,82 @@ func TestClaimsThatRestrictPublicIssuers(t *testing.T) {
 	} {
 		_, err := config.Load(file(t, embedded+"policy: {access: []}\nauth: {oidc: [{name: sso, audience: registry, issuer: "+issuer+"}]}\n"))
 		require.Equal(t, isAccepted, err == nil, "%s: %v", issuer, err)
+	}
+}
+
+func loadIssuer(t *testing.T, keys, rules string) *config.Settings {
+	t.Helper()
+	return mustLoad(t, embedded+"http: {host: 'https://r.example'}\nauth: {oidc: [{name: sso, audience: r, "+keys+"}]}\npolicy: {"+rules+"}\n")
+}
+
+func TestClaimsThatEarlierVersionsDidNotNeed(t *testing.T) {
+	for keys, want := range map[string]string{
+		"issuer: 'https://agent.buildkite.com'":                                        "auth.oidc[0].claims.organization_id: missing",
+		"issuer: 'https://agent.buildkite.com', claims: {organization_slug: acme}":     "",
+		"issuer: 'https://gitlab.com', claims: {namespace_id: [7, 8]}":                 "add this to claims: job_namespace_id: [7, 8]",
+		"issuer: 'https://gitlab.com', claims: {namespace_id: 7, job_namespace_id: 7}": "",
+		"issuer: 'https://gitlab.example', claims: {namespace_id: 7}":                  "",
+	} {
+		report := strings.Join(loadIssuer(t, keys, "access: []").Tolerated, "\n")
+		require.Contains(t, report, want, keys)
+		require.Equal(t, want == "", report == "", keys)
+	}
+}
+
+type oneTeam policy.Team
+
+func (t *oneTeam) Teams() map[string]*policy.Team {
+	return map[string]*policy.Team{t.Name: (*policy.Team)(t)}
+}
+func (*oneTeam) Err() error { return nil }
+
+func TestIssuersCountAsUsersOnlyOnPurpose(t *testing.T) {
+	const rules = `teams: {prefix: teams}, groups: {all: [users]}, access: [{name: a, repositories: [app], push: [users]},
+  {name: b, repositories: [lib], pull: ["group:all"]}, {name: c, repositories: [public], pull: [anonymous]}, {name: d, repositories: [own], push: ["sso:*"]}]`
+	team := &oneTeam{Name: "shop", Namespace: "teams/shop", Members: map[string]policy.Member{policy.EveryLogin: {Role: policy.Reader}}}
+	for keys, want := range map[string]struct{ pulls, pushes, isReported bool }{
+		"user: sub":                        {isReported: true},
+		"claims: {azp: r}":                 {isReported: true},
+		"signin: true":                     {isReported: true},
+		"signin: true, claims: {hd: acme}": {isReported: true},
+		"signin: true, users: false":       {},
+		"claims: {org: a}, users: false":   {},
+		"claims: {azp: r, org: a}":         {pulls: true},
+		"users: true":                      {pulls: true},
+		"signin: true, users: true":        {pulls: true, pushes: true},
+	} {
+		s := loadIssuer(t, "issuer: 'https://i.example', "+keys, rules)
+		may := func(action policy.Action, repository string) bool {
+			_, ok := s.Policy.Access.Allows(policy.User{Name: "sso:ann", TeamSource: team}, repository, action)
+			return ok
+		}
+		for _, repository := range []string{"app", "lib", "teams/shop/app"} {
+			require.Equal(t, want.pulls, may(policy.Pull, repository), "%s: %s", keys, repository)
+		}
+		require.Equal(t, want.pushes, may(policy.Push, "app"), keys)
+		require.True(t, may(policy.Pull, "public") && may(policy.Push, "own"), keys)
+		require.Equal(t, want.isReported, len(s.Tolerated) > 0, "%s: %s", keys, s.Tolerated)
+		require.NoError(t, s.CheckServedRules(), "the registry still starts")
+
+		compared, err := json.Marshal(s.Config.Auth)
+		require.NoError(t, err)
+		require.Equal(t, strings.Contains(keys, "users:"), strings.Contains(string(compared), "Users"), "an absent key changes no digest")
+	}
+}
+
+func TestIssuerMustSayUsersIfThatCanMatter(t *testing.T) {
+	for rules, want := range map[string]string{
+		`access: [{name: a, repositories: [b], pull: [anonymous, "sso:*"]}]`:                 "",
+		`access: [{name: a, repositories: [b], pull: [users]}]`:                              `the rule "a" names "users"`,
+		`groups: {all: [users]}, access: [{name: a, admin: ["group:all"]}]`:                  `the rule "a" names "users"`,
+		`access: [], robots: [{name: r, robots: ["ci-*"], managers: [users], expires: 30d}]`: `the rule "r" names "users"`,
+		`access: [], teams: {prefix: teams}`:                                                 `teams can name "users"`,
+	} {
+		report := strings.Join(loadIssuer(t, "issuer: 'https://i.example', signin: true", rules).Tolerated, "\n")
+		if want == "" {
+			require.Empty(t, report)
+		} else {
+			require.Regexp(t, `auth\.oidc\[0\]\.users: missing; `+want+`.*users: false.*users: true.*claims`, report)
+		}
 	}
 }

@@ -44,6 +44,7 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 	k := rulesChecker{decoder: d, config: c, names: make(map[string]bool), clients: newClients(c)}
 	rules := &policy.Rules{Access: k.access(c)}
 	rules.Pull = k.pullRules(c, rules.Access)
+	k.checkIssuersSayUsers(rules)
 	if t := p.Teams; t != nil {
 		rules.TeamRetention = t.Retention
 		rules.TeamImmutable = t.Immutable
@@ -169,6 +170,9 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 	for _, issuer := range c.Auth.OIDC {
 		if issuer.SignIn {
 			access.SignInIssuers = append(access.SignInIssuers, issuer.Name)
+		}
+		if !issuer.CountsAsUsers() {
+			access.GuestIssuers = append(access.GuestIssuers, issuer.Name)
 		}
 	}
 	for i, t := range p.Access {

@@ -137,7 +137,7 @@ func (s *Settings) Propose(text string) (*Proposed, error) {
 	s.ProtectPrivate(rules)
 	// The complete file may differ from these settings in other sections, such as http.host. The
 	// issuers always count, because a reload keeps them.
-	isElsewhere := func(m mistake) bool { return m.key != "" && m.key != issuersKey && !isProposed(m.key) }
+	isElsewhere := func(m mistake) bool { return m.key != "" && !isBelow(m.key, issuersKey) && !isProposed(m.key) }
 	if wrong := slices.DeleteFunc(d.wrong, isElsewhere); len(wrong) > 0 {
 		return nil, wrong.withoutLines()
 	}

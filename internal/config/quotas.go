@@ -33,7 +33,7 @@ func (k *rulesChecker) quotas(p *Policy) (quotas []policy.Quota) {
 		case t.Bytes == 0 && t.Tags == 0:
 			k.missing(k.at+"bytes", "; give it, or tags, or both")
 		case k.given(k.at+"tags") && t.Tags == 0:
-			k.warn(k.at+"tags", "0 means no limit, like a missing key; give a positive number, or remove the key")
+			k.tolerate(k.at+"tags", "0 means no limit, like a missing key; give a positive number, or remove the key")
 		}
 		quota := policy.Quota{Name: t.Name, Repositories: t.Repositories, Prefix: t.Prefix, Except: t.Except, Bytes: int64(t.Bytes), Tags: int64(t.Tags)}
 		k.checkExcept(&quota)

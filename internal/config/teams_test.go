@@ -115,16 +115,20 @@ func TestUnusedKeysOfTeamsAreNotCompared(t *testing.T) {
 
 func TestRulesThatOverrideTeams(t *testing.T) {
 	for rule, want := range map[string]string{ // the teams that cannot be created
-		`["**"], push: [users]`:                "new shop",
-		`["**"], delete: ["group:all"]`:        "new shop",
-		`["**/cache"], push: [anonymous]`:      "new shop",
-		`["*"], push: [users]`:                 "shop",
-		`["**", "shop/**"], push: [users]`:     "new",
-		`["**", "teamsx/**"], push: [users]`:   "new shop",
-		`["**", "teams/**"], push: [users]`:    "",
-		`["teams/*/inbox/**"], push: [users]`:  "",
-		`["**"], pull: [users], push: [alice]`: "",
-		`["legacy/**"], push: [users]`:         "",
+		`["**"], push: [users]`:                                "new shop",
+		`["**"], delete: ["group:all"]`:                        "new shop",
+		`["**/cache"], push: [anonymous]`:                      "new shop",
+		`["*"], push: [users]`:                                 "shop",
+		`["**", "shop/**"], push: [users]`:                     "new",
+		`["**", "teamsx/**"], push: [users]`:                   "new shop",
+		`["**", "teams/**"], push: [users]`:                    "shop",
+		`["**", "teams/other/**"], push: [users]`:              "new shop",
+		`["**", "teams/*/inbox/**", "shop/**"], push: [users]`: "new",
+		`["**", "teams/**", "shop/**"], push: [users]`:         "",
+		`["**", "teams/*/**", "shop/**"], push: [users]`:       "",
+		`["teams/*/inbox/**"], push: [users]`:                  "",
+		`["**"], pull: [users], push: [alice]`:                 "",
+		`["legacy/**"], push: [users]`:                         "",
 	} {
 		s := mustLoad(t, embedded+"policy: {teams: {prefix: teams, namespaces: [shop]}, groups: {all: [users]}, access: [{name: a, repositories: "+rule+"}]}")
 		refused := slices.DeleteFunc([]string{"new", "shop"}, func(team string) bool { return s.Policy.Access.CheckNewTeam(team) == nil })
@@ -132,4 +136,10 @@ func TestRulesThatOverrideTeams(t *testing.T) {
 		require.Equal(t, want != "", strings.Contains(strings.Join(s.Tolerated, ""), "every login may push or delete"), rule)
 		require.NoError(t, s.CheckServedRules(), "the registry still starts")
 	}
+}
+
+func TestConsentCoversOnlyItsTeam(t *testing.T) {
+	s := mustLoad(t, embedded+`policy: {teams: {prefix: teams}, access: [{name: a, repositories: ["**", "teams/shared/**"], push: [users]}]}`)
+	require.NoError(t, s.Policy.Access.CheckNewTeam("shared"))
+	require.ErrorContains(t, s.Policy.Access.CheckNewTeam("payments"), "add the pattern teams/payments/**")
 }

@@ -17,8 +17,8 @@ import (
 const issuers = `
 auth:
   oidc:
-    - {name: company, issuer: "https://sso.example.com", audience: r, groups: groups}
-    - {name: github, issuer: "https://ci.example.com", audience: r}
+    - {name: company, issuer: "https://sso.example.com", audience: r, groups: groups, users: true}
+    - {name: github, issuer: "https://ci.example.com", audience: r, users: true}
 `
 
 // Probable mistakes are reported with their line. They do not prevent a start, because an earlier
@@ -36,9 +36,7 @@ func TestTolerated(t *testing.T) {
 		return "policy: {groups: {leads: [alice]}, access: [{name: a, repositories: [b], pull: " + clients + "}]}"
 	}
 	warnings := map[string]string{
-		"notifications: {endpoints: [{name: a, url: 'http://localhost', tags: []}]}":                        "an empty list selects everything",
 		"notifications: {endpoints: [{name: a, url: 'http://localhost', tags: ['*.sig']}]}":                 "does not select signatures",
-		"notifications: {endpoints: [{name: a, url: 'http://localhost', repositories: []}]}":                "an empty list selects everything",
 		"notifications: {endpoints: [{name: a, url: 'http://localhost', headers: {'Authorization: a b'}}]}": "a header has no value",
 
 		in("['prod**']"): "write prod*/** to match them, or else prod*",
@@ -65,6 +63,13 @@ func TestTolerated(t *testing.T) {
 		"mirror: {space: 500, registries: [{name: quay.io}]}":                    "mirror.space: 500 is 500 bytes",
 		"http: {secret: “abc”}":                                                  "http.secret: typographic quotes are part of the value",
 		"http: {maxchunk: 100}":                                                  "http.maxchunk: 100 is 100 bytes",
+
+		"notifications: {endpoints: [{name: a, url: 'http://localhost', tags: []}]}":         "an empty list selects everything",
+		"notifications: {endpoints: [{name: a, url: 'http://localhost', repositories: []}]}": "an empty list selects everything",
+		"mirror: {registries: [{name: a.example, repositories: []}]}":                        "an empty list selects everything",
+		"follow: [{name: a, url: 'https://a.example', tags: []}]":                            "an empty list selects everything",
+		"policy: {quotas: [{name: a, prefix: a, bytes: 1GiB, tags: 0}]}":                     "0 means no limit",
+		"mirror: {platforms: [], registries: [{name: a.example}]}":                           "mirror.platforms: an empty list selects everything",
 
 		in("['shop/-app']"): "a component of a repository name cannot start with",
 		"mirror: {platforms: [linux/amd46], registries: [{name: quay.io}]}":                                         "mirror.platforms: no image is for amd46; did you mean amd64?",

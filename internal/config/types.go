@@ -11,7 +11,10 @@ import (
 // lower case. Where the Go type is not specific enough, the struct tag "is" names the kind of
 // value, such as "path". The package-level map named kinds defines these kinds.
 type Config struct {
-	Version       string
+	Version string
+	// Setup is a random value from "init". A store or a backup that has had access rules refuses a
+	// file with another value, because that file is a new one, without those rules.
+	Setup         string
 	Log           Log
 	LogLevel      string `is:"level"` // an older name of log.level
 	Storage       Storage

@@ -10,16 +10,20 @@ import (
 // Marker records what has ever protected a registry, so that a recovery does not open it by
 // accident. Package exposure defines the fields, and compares them with a configuration.
 type Marker struct {
-	Logins      bool `json:"logins"`
-	Rules       bool `json:"rules"`
-	HadVariable bool `json:"variable"`
+	Logins      bool   `json:"logins"`
+	Rules       bool   `json:"rules"`
+	HadVariable bool   `json:"variable"`
+	Setup       string `json:"setup,omitempty"`
 }
 
 // With adds the protections of another marker. HadVariable describes the last start with logins, so
-// m keeps its own value if it has had such a start.
+// m keeps its own value if it has had such a start. Likewise, Setup belongs to the rules.
 func (m Marker) With(other Marker) Marker {
 	if !m.Logins {
 		return other
+	}
+	if !m.Rules {
+		m.Setup = other.Setup
 	}
 	m.Rules = m.Rules || other.Rules
 	return m

@@ -14,7 +14,7 @@ type Settings struct {
 	YAML string `json:"yaml,omitempty"`
 	// Needs names the other sections to which the policy refers. They can hold secrets.
 	Needs []string `json:"needs,omitempty"`
-	// Setup is the value of bucket.setup.
+	// Setup is the value of the key setup, or of bucket.setup.
 	Setup string `json:"setup,omitempty"`
 }
 

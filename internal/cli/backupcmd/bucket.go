@@ -123,7 +123,7 @@ func (t *bucketTool) backup() (*bucket.Backup, error) {
 	evict.Attach(t.store, b, nil)
 	marker := t.marker()
 	return bucket.New(t.store, b, bucket.Options{
-		KeepInPlace: true, Command: true, Marker: marker.Read, InheritMarker: marker.Inherit, Setup: t.settings.Config.Bucket.Setup,
+		KeepInPlace: true, Command: true, Marker: marker.Read, InheritMarker: marker.Inherit, Setup: t.settings.Config.SetupValue(),
 		Settings: func() *layout.Settings { return nil }, // Only a server's settings are the registry's.
 		Tokens:   tokens.New(t.storage.Store(), tokens.Options{}).Save, Exclusive: t.isAlone(), Logger: slog.Default(),
 	}), nil

@@ -18,12 +18,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/logins"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 )
@@ -67,6 +69,11 @@ func (f *importFlags) importLogins(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
+	for _, stored := range backup.Tokens {
+		if err := checkTeamIsClosed(settings.Policy.Access, stored); err != nil {
+			return err
+		}
+	}
 	run := logins.Import
 	if f.options.DryRun {
 		run = logins.Preview
@@ -102,6 +109,19 @@ func (f *importFlags) importLogins(cmd *cobra.Command, args []string) error {
 	}
 	if n := len(report.Skipped); n > 0 {
 		return cli.ProblemsError{Err: fmt.Errorf("cannot import %s for the reasons above; create those again that you need here", cli.Plural(n, "login"))}
+	}
+	return nil
+}
+
+// checkTeamIsClosed refuses a team among the tokens of a backup if "team create" would refuse it,
+// because a rule opens its namespace. rules may be nil.
+func checkTeamIsClosed(rules *policy.Access, stored []byte) error {
+	namespace := teams.SavedNamespace(stored)
+	if rules == nil || namespace == "" {
+		return nil
+	}
+	if err := rules.CheckNamespace(namespace); err != nil {
+		return cli.Usagef("nothing was imported, because the backup has a team, and %w", err)
 	}
 	return nil
 }

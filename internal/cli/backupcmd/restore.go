@@ -131,7 +131,7 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	}
 	f.options.Erase = t.storage.Erase
 	f.options.InheritMarker = t.marker().Inherit
-	f.options.Setup = t.settings.Config.Bucket.Setup
+	f.options.Setup = t.settings.Config.SetupValue()
 	f.options.WithoutConfig = t.settings.File == ""
 	// Detach the bucket, so that the image store accepts manifests whose blobs stay in the bucket.
 	// With a bucket attached, the store would first insist on verifying that the bucket has those

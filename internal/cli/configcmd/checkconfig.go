@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/boot"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/login"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
@@ -235,6 +236,9 @@ func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (
 	if len(unreachable) > 0 {
 		return "", fmt.Errorf("no connection to %s", strings.Join(unreachable, ", "))
 	}
+	if err := boot.CheckDefaultGroups(ctx, opened.Client, s); err != nil {
+		return "", err
+	}
 	// A marker that cannot be read now does not prevent a start.
 	if err := exposure.NewRecord(s, opened.Store()).Check(ctx); errors.As(err, new(exposure.Refusal)) {
 		return "", err
@@ -267,7 +271,7 @@ func (f *checkConfigFlags) checkBucket(parent context.Context, s *config.Setting
 	if err == nil && isEmptySingleServer(s) {
 		ctx, cancel := context.WithTimeout(parent, f.timeout)
 		defer cancel()
-		err = bucket.CheckSetup(ctx, b, s.Config.Bucket.Setup)
+		err = bucket.CheckSetup(ctx, b, s.Config.SetupValue())
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("%s did not answer in time; check the endpoint and the network, or raise --timeout", b)

@@ -59,7 +59,7 @@ type setup struct {
 	TLS                 string
 	Certificate, Key    string // paths of the TLS files; empty with Let's Encrypt or a TLS proxy
 	Admin, Bucket       string
-	BucketSetup         string // the value of bucket.setup
+	Setup               string // the value of the key setup
 	Teams               bool
 	Password            string // the generated password; empty if the user has chosen one
 
@@ -150,8 +150,8 @@ func (s *setup) complete(address string) error {
 		if _, err := s3.ParseURL(s.Bucket); err != nil {
 			return fmt.Errorf("--bucket: %w", err)
 		}
-		s.BucketSetup = rand.Text()
 	}
+	s.Setup = rand.Text()
 	if err := s.setPaths(); err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/boot"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -96,6 +97,11 @@ func WithImages(cmd *cobra.Command, settings *config.Settings, tool func(*backen
 	defer func() { err = errors.Join(reportUnreachable(s, log, err), s.Close()) }()
 	if err := s.WaitForTool(ctx); err != nil {
 		return err
+	}
+	if !cli.OnlyReads(cmd) {
+		if err := boot.CheckDefaultGroups(ctx, s.Client, settings); err != nil {
+			return cli.UsageError{Err: err}
+		}
 	}
 	all, err := OpenImages(ctx, settings, s.Store(), log)
 	if err != nil {

@@ -39,10 +39,17 @@ func checkDistributionVolume(s *config.Settings) error {
 	return nil
 }
 
-// newServer is like server.New, but takes care of Distribution's volume if there is one.
-func newServer(ctx context.Context, s *config.Settings, log *slog.Logger) (*server.Server, error) {
+// newServer is like server.New, but takes care of Distribution's volume if there is one, and of
+// the guard's marker files.
+func newServer(ctx context.Context, s *config.Settings, guard emptyStoreGuard, log *slog.Logger) (*server.Server, error) {
 	volume := local.DistributionVolume(s)
-	started, err := server.NewExtended(ctx, s, distributionExtension(s, volume, log), log)
+	extension := distributionExtension(s, volume, log)
+	if guard.waitsToMark() { // It never does in place of Distribution.
+		extension.Run = func(ctx context.Context, storage *backend.Storage, store *images.Store) {
+			guard.markLater(ctx, storage, store, log)
+		}
+	}
+	started, err := server.NewExtended(ctx, s, extension, log)
 	if err != nil {
 		volume.CleanUpFailedStart()
 		if errors.As(err, new(exposure.Refusal)) {

@@ -1,6 +1,7 @@
 package servecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,8 +91,7 @@ any one.`,
 			if err != nil {
 				return err
 			}
-			previous, err := known.Check(data)
-			if err != nil {
+			if err := cmp.Or(known.Check(data), known.CheckMove(data)); err != nil {
 				return err
 			}
 			if err := cluster.CheckStandalone(data); err != nil {
@@ -121,7 +121,6 @@ any one.`,
 			case err != nil:
 				return unlessStopped(running, err)
 			}
-			warnOfEmptyStart(data, previous, log)
 			known.Write(data, log)
 			fmt.Fprintf(cmd.OutOrStdout(), "elliptics node of groups %v at %s, data in %s\n", list, n.Remote(), data)
 			if address == "" {

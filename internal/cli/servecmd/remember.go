@@ -27,37 +27,30 @@ import (
 type markerFile string
 
 func (m *markerFile) add(flags *pflag.FlagSet) {
-	cli.PathVar(flags, (*string)(m), "remember", "", "marker `file` on another disk; refuse to start if the data directory is unexpectedly empty, as when its disk is not mounted")
+	cli.PathVar(flags, (*string)(m), "remember", "", "marker `file` on another disk; refuse to start if the store is unexpectedly empty, as when its disk is not mounted")
 }
 
-// defaultMarkers returns two marker files in the user's state directory for a configured registry
-// with logins. One is named after the data directory, and the other after the configuration file.
-// Both are "" if the state directory is not writable, or if an empty data directory is normal.
+// defaultMarkers returns two marker files in the user's state directory. One is named after the
+// data directory, and the other after the configuration file. Each is "" if the registry lacks its
+// namesake, or if the state directory is not writable.
 func defaultMarkers(s *config.Settings) (ofData, ofConfig markerFile) {
-	if s.File == "" || s.Storage.Embedded == "" || !s.HasLogins() || isRefilled(s) {
-		return "", ""
-	}
 	state := datadir.UserState()
 	if state == "" {
 		return "", ""
 	}
-	dir, data := local.Absolute(state), local.Absolute(s.Storage.Embedded)
+	dir := local.Absolute(state)
 	// A marker inside the data directory would vanish with it.
-	if strings.HasPrefix(dir, data+string(filepath.Separator)) || !isWritable(dir) {
+	isInside := s.Storage.Embedded != "" && strings.HasPrefix(dir, local.Absolute(s.Storage.Embedded)+string(filepath.Separator))
+	if isInside || !isWritable(dir) {
 		return "", ""
 	}
 	named := func(prefix, path string) markerFile {
-		return markerFile(filepath.Join(dir, prefix+digest.FromString(path).Encoded()[:16]))
+		if path == "" {
+			return ""
+		}
+		return markerFile(filepath.Join(dir, prefix+digest.FromString(local.Absolute(path)).Encoded()[:16]))
 	}
-	return named("data-", data), named("config-", local.Absolute(s.File))
-}
-
-// isRefilled reports whether a bucket, a cluster, Distribution's files, or a cache's upstreams fill
-// an empty data directory. No upstream brings back pushed images, accounts, or teams.
-func isRefilled(s *config.Settings) bool {
-	c := s.Config
-	isOnlyCache := (c.Mirror.Only || c.Proxy.RemoteURL != "") && c.Auth.Accounts == nil && !s.Policy.Access.HasTeams()
-	return isOnlyCache || c.Bucket.URL != "" || len(s.Storage.Cluster) > 0 || s.DistributionRoot != ""
+	return named("data-", s.Storage.Embedded), named("config-", s.File)
 }
 
 // isWritable creates a directory if necessary, and reports whether files can be created in it.
@@ -71,18 +64,15 @@ func isWritable(dir string) bool {
 
 // Check returns an error if the data directory dir holds no store, although the marker file records
 // that it once did. That usually means that the data disk is not mounted.
-//
-// If dir holds no store and the marker file names another directory, Check returns that directory.
-// This is not an error, because it may be a deliberate fresh start.
-func (m markerFile) Check(dir string) (previous string, err error) {
+func (m markerFile) Check(dir string) error {
 	previous, isIncomplete, err := m.readIfEmpty(dir)
 	if err != nil {
-		return "", err
+		return err
 	}
 	if isIncomplete || (previous != "" && previous == local.Absolute(dir)) {
-		return "", fmt.Errorf("%s held a store before, but is now empty: mount its disk or restore it; for a new, empty store, or to recover from a bucket, remove %s", dir, m)
+		return fmt.Errorf("%s held a store before, but is now empty: mount its disk or restore it; for a new, empty store, or to recover from a bucket, remove %s", dir, m)
 	}
-	return previous, nil
+	return nil
 }
 
 // readIfEmpty returns the directory that the marker file names, unless dir holds a store. Only a
@@ -127,20 +117,28 @@ func (m markerFile) CheckMove(dir string) error {
 	return fmt.Errorf("%s holds no store, but this configuration last used %s: if you have moved the data, correct the path; for a new, empty store, remove %s", dir, previous, m)
 }
 
-// warnOfEmptyStart logs the directory that markerFile.Check has returned, if there is one.
-func warnOfEmptyStart(dir, previous string, log *slog.Logger) {
-	if previous != "" {
-		log.Warn("the data directory has a new path, and is empty; if you have moved the data, stop, and correct the path", "directory", dir, "previous", previous)
+// onGroups takes the place of a directory in the marker file of a store on Elliptics groups.
+const onGroups = "Elliptics groups"
+
+// NamesGroups reports whether the marker file records a store on Elliptics groups.
+func (m markerFile) NamesGroups() bool {
+	if m == "" || m.isSpecial() {
+		return false
 	}
+	known, _ := os.ReadFile(string(m)) // Write warns of a file that is unusable.
+	return strings.TrimSpace(string(known)) == onGroups
 }
 
-// Write records the path of the data directory in the marker file. Call it only after a store
-// exists in dir.
+// Write records the path of the data directory in the marker file, or Elliptics groups if dir is
+// "". Call it only after a store exists there.
 func (m markerFile) Write(dir string, log *slog.Logger) {
-	if m == "" || dir == "" || m.isSpecial() {
+	if m == "" || m.isSpecial() {
 		return
 	}
-	line := local.Absolute(dir) + "\n"
+	line := onGroups + "\n"
+	if dir != "" {
+		line = local.Absolute(dir) + "\n"
+	}
 	if known, err := os.ReadFile(string(m)); err == nil && string(known) == line {
 		return
 	}

@@ -74,7 +74,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if err != nil {
 				return err
 			}
-			local.WarnWithoutEmbeddedNode(cmd, &settings.Storage, "data", "accept-loss", "remember")
+			local.WarnWithoutEmbeddedNode(cmd, &settings.Storage, "data", "accept-loss")
 			settings.Storage.AcceptLoss = acceptLoss
 			if len(cluster) > 0 {
 				settings.Storage.Cluster = cluster
@@ -110,15 +110,8 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if err := local.CheckForgottenConfig(settings); err != nil {
 				return err
 			}
-			var ofConfig markerFile
-			if known == "" {
-				known, ofConfig = defaultMarkers(settings)
-			}
-			settings.PreviousDirectory, err = known.Check(settings.Storage.Embedded)
-			if err != nil {
-				return err
-			}
-			if err := ofConfig.CheckMove(settings.Storage.Embedded); err != nil {
+			guard := newEmptyStoreGuard(settings, known)
+			if err := guard.check(settings); err != nil {
 				return err
 			}
 			if err := checkDistributionVolume(settings); err != nil {
@@ -128,7 +121,6 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if err != nil {
 				return err
 			}
-			warnOfEmptyStart(settings.Storage.Embedded, settings.PreviousDirectory, log)
 			chooseAccessLog(cmd, settings)
 			observe.SetLogOutput(cmd.ErrOrStderr())
 			settings.Version, settings.Commit = cli.ProgramVersion(), cli.ProgramCommit()
@@ -144,12 +136,11 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 					_ = server.Reload() // Reload logs its errors.
 				}
 			})()
-			server, err := newServer(ctx, settings, log)
+			server, err := newServer(ctx, settings, guard, log)
 			if err != nil {
 				return unlessStopped(ctx, err)
 			}
-			known.Write(settings.Storage.Embedded, log)
-			ofConfig.Write(settings.Storage.Embedded, log)
+			guard.markAtStart(settings.Storage.Embedded, log)
 			running.Store(server)
 			defer volume.onUpdate(volumePollInterval, func() { _ = server.Reload() })()
 			printWelcome(cmd.OutOrStdout(), settings, server)

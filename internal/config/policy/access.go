@@ -80,6 +80,8 @@ type Access struct {
 	Accounts *Accounts
 	// SignInIssuers names the issuers with browser sign-in. See IsMachine for the others.
 	SignInIssuers []string
+	// GuestIssuers names the issuers whose logins the entry "users" does not include.
+	GuestIssuers []string
 	// TeamPrefix is the parent of the namespaces of teams, or "" if teams are off.
 	TeamPrefix string
 	// TeamNamespaces holds the offered namespaces by their last component, which is the name of
@@ -94,7 +96,7 @@ type Access struct {
 // perform the action. An entry of such a list has one of these forms:
 //
 //	anonymous             everybody, but see Private
-//	users                 everybody with a login, but machines only for Pull (see IsMachine)
+//	users                 everybody with a login, within the limits of UsersIncludes
 //	alice, ci-*           local users
 //	robot:shop-*          robots
 //	keycloak:ann          a user of the OIDC issuer "keycloak"
@@ -209,7 +211,7 @@ func (a *Access) grants(r *AccessRule, u User, action Action) bool {
 	if IsTeamRobot(u.Name) { // Builds must reach base images and the cache.
 		return action == Pull && a.grants(r, anyLogin, Pull)
 	}
-	if action == Pull && a.IsMachine(u.Name) && a.names(slices.Concat(r.Pull, r.Push, r.Scan, r.Report), anyLogin) {
+	if action == Pull && a.pullsAsMachine(u.Name) && a.names(slices.Concat(r.Pull, r.Push, r.Scan, r.Report), anyLogin) {
 		return true
 	}
 	switch action {

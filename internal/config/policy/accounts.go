@@ -21,12 +21,16 @@ func AnyAccount(groups ...string) User { return User{Name: "\x00", Groups: group
 
 // Naming returns the names of the rules that list a local user, directly or through a group of the
 // configuration. Entries that match every user do not count. r.Access must not be nil.
-func (r *Rules) Naming(user string) (names []string) {
-	singlesOut := func(entry string) bool {
+func (r *Rules) Naming(user string) []string {
+	return r.rulesWith(func(entry string) bool {
 		return r.Access.names([]string{entry}, User{Name: user}) && !r.Access.names([]string{entry}, AnyAccount())
-	}
+	})
+}
+
+// rulesWith returns the names of the rules of all kinds that list a selected client.
+func (r *Rules) rulesWith(isSelected func(entry string) bool) (names []string) {
 	add := func(rule string, entries []string) {
-		if slices.ContainsFunc(entries, singlesOut) {
+		if slices.ContainsFunc(entries, isSelected) {
 			names = append(names, rule)
 		}
 	}

@@ -94,7 +94,7 @@ func (r *Rules) PermissionsOf(u User) (list []Permission) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(u.Teams())) {
 		if t := u.Teams()[name]; a.IsActive(t) {
-			list = append(list, t.permission(u.Name, t.grantedRole(u)))
+			list = append(list, t.permission(u.Name, a.grantedRole(t, u)))
 		}
 	}
 	for _, rule := range a.Rules {

@@ -103,7 +103,7 @@ func (a *Access) Names(u User) bool {
 	return slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
 		return slices.ContainsFunc(r.Clients(), func(entry string) bool {
 			list := []string{entry}
-			matches := a.names(list, u) || (a.IsMachine(u.Name) && a.names(list, anyLogin))
+			matches := a.names(list, u) || (a.pullsAsMachine(u.Name) && a.names(list, anyLogin))
 			return matches && !a.names(list, User{})
 		})
 	})

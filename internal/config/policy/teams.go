@@ -92,10 +92,10 @@ func (t *Team) RoleOf(u User) (role Role) {
 // Has reports whether a repository is in the team's namespace.
 func (t *Team) Has(repository string) bool { return isWithin(repository, t.Namespace) }
 
-// grantedRole is like RoleOf, but includes EveryLogin.
-func (t *Team) grantedRole(u User) Role {
+// grantedRole is like Team.RoleOf, but includes EveryLogin.
+func (a *Access) grantedRole(t *Team, u User) Role {
 	role := t.RoleOf(u)
-	if role == "" && t != nil && t.Members[EveryLogin].Role != "" {
+	if role == "" && t != nil && t.Members[EveryLogin].Role != "" && a.UsersIncludes(u.Name, Pull) {
 		return Reader
 	}
 	return role
@@ -160,7 +160,7 @@ func (a *Access) teamAllows(u User, repository string, action Action) (reason st
 		return "", false
 	}
 	t := a.TeamOf(u, repository)
-	if role := t.grantedRole(u); slices.Contains(role.Actions(), action) {
+	if role := a.grantedRole(t, u); slices.Contains(role.Actions(), action) {
 		return t.reason(role), true
 	}
 	return "", false
@@ -172,7 +172,7 @@ func (a *Access) TeamsMayPermit(u User, pattern string, action Action) bool {
 		return false
 	}
 	for _, t := range u.Teams() {
-		if slices.Contains(t.grantedRole(u).Actions(), action) && a.IsActive(t) && mayOverlap(pattern, t.Namespace) {
+		if slices.Contains(a.grantedRole(t, u).Actions(), action) && a.IsActive(t) && mayOverlap(pattern, t.Namespace) {
 			return true
 		}
 	}
@@ -218,17 +218,30 @@ func (a *Access) RulesExposing(namespace string) (names []string) {
 }
 
 // RulesOverriding returns those of RulesExposing that let everybody push or delete in a team's
-// namespace by accident: none of their patterns begins with the namespace or the prefix. For the
-// prefix itself, it considers all teams below it.
+// namespace by accident: they reach further into it than their patterns that begin with the
+// namespace or the prefix. For the prefix itself, it considers all teams below it.
 func (a *Access) RulesOverriding(namespace string) (names []string) {
-	isDeliberate := func(pattern string) bool { return isWithin(pattern, namespace) || isWithin(pattern, a.TeamPrefix) }
-	isOwnable := func(pattern string) bool { return pattern != a.TeamPrefix }
 	for _, r := range a.Rules {
-		if a.letsAnyoneChange(&r) && slices.ContainsFunc(r.Repositories.Within(namespace), isOwnable) && !slices.ContainsFunc(r.Repositories, isDeliberate) {
+		if a.letsAnyoneChange(&r) && a.reachByAccident(r.Repositories, namespace) {
 			names = append(names, r.Name)
 		}
 	}
 	return names
+}
+
+func (a *Access) reachByAccident(patterns Patterns, namespace string) bool {
+	deliberate := slices.DeleteFunc(slices.Clone(patterns), func(pattern string) bool {
+		return !isWithin(pattern, namespace) && !isWithin(pattern, a.TeamPrefix)
+	})
+	ofAnyTeam := namespace + "/\x00" // Only wildcards match this component.
+	if namespace == a.TeamPrefix && slices.Contains(deliberate.Within(ofAnyTeam), ofAnyTeam+"/**") {
+		return false
+	}
+	consented := deliberate.Within(namespace)
+	return slices.ContainsFunc(patterns.Within(namespace), func(reached string) bool {
+		covers := func(pattern string) bool { return includes(strings.Split(pattern, "/"), strings.Split(reached, "/")) }
+		return reached != a.TeamPrefix && !slices.ContainsFunc(consented, covers)
+	})
 }
 
 func (a *Access) letsAnyoneChange(r *AccessRule) bool {
@@ -236,8 +249,10 @@ func (a *Access) letsAnyoneChange(r *AccessRule) bool {
 }
 
 // CheckNewTeam fails if RulesOverriding would leave a new team without protection.
-func (a *Access) CheckNewTeam(team string) error {
-	namespace := a.NamespaceOf(team)
+func (a *Access) CheckNewTeam(team string) error { return a.CheckNamespace(a.NamespaceOf(team)) }
+
+// CheckNamespace is like CheckNewTeam, but also works while teams are off.
+func (a *Access) CheckNamespace(namespace string) error {
 	if rules := a.RulesOverriding(namespace); len(rules) > 0 {
 		return fmt.Errorf("the access rule %q lets every login push or delete in %s; %s", rules[0], namespace, OverridingAdvice(namespace))
 	}

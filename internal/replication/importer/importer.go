@@ -58,6 +58,8 @@ type Options struct {
 	// Tokens restores one token from a backup, and reports whether it was new. If it is nil, tokens
 	// are skipped.
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
+	// CheckToken, if not nil, sees each token before anything is imported, and can refuse the import.
+	CheckToken func(stored []byte) error
 	// Uses, if not nil, restores the days of last use among the list entries of a backup.
 	Uses func(ctx context.Context, saved []*statefile.Entry) error
 	// Retention holds the configured rules, and TeamRetention those of teams. Both may be nil.

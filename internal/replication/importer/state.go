@@ -31,6 +31,7 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 	missing := make(map[string]bool)
 	total := 0
 	hasTokens := false
+	var refusal error
 	var runs []running.Saved
 	var blocks []denylist.Entry
 	var moment time.Time
@@ -64,6 +65,9 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 			blocks = append(blocks, l.Blocked.AsOf(moment))
 		}
 		hasTokens = hasTokens || l.Token != nil
+		if l.Token != nil && im.opt.CheckToken != nil && refusal == nil {
+			refusal = im.opt.CheckToken(l.Token)
+		}
 		if l.End != nil {
 			total = l.End.Repositories
 		}
@@ -72,6 +76,8 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
+	case refusal != nil:
+		return refusal
 	case errors.Is(err, statefile.ErrMissing):
 		return nil
 	case err != nil:

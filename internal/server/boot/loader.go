@@ -29,6 +29,9 @@ func NewLoader(s *config.Settings, b *layout.Bucket, progress *Progress, blocked
 
 // Open opens the storage, which must then be passed to Load. Unreachable nodes are not an error.
 func (l *Loader) Open(ctx context.Context) (*backend.Storage, error) {
+	if err := l.checkGroups(ctx); err != nil {
+		return nil, err
+	}
 	parameters := l.settings.Storage
 	parameters.Progress = l.starting.report
 	parameters.Waits = l.starting.waits

@@ -159,13 +159,18 @@ func usedBucketError(b *layout.Bucket, remedy string) error {
 	return fmt.Errorf("this registry is empty, but %s already holds a backup; to recover it, %s; to begin a new backup, choose another prefix", b, remedy)
 }
 
-// awaitStore calls attempt with a temporary store, and retries with backoff for as long as the
-// error is temporary, such as an unavailable bucket or a missing quorum.
+// awaitStore is like await, and gives each attempt a temporary store.
 func (l *Loader) awaitStore(ctx context.Context, storage *backend.Storage, attempt func(*store.Records, *images.Store) error) error {
+	return l.await(ctx, func() error { return l.withOwnStore(storage, attempt) })
+}
+
+// await calls attempt, and retries with backoff for as long as the error is temporary, such as an
+// unavailable bucket or a missing quorum.
+func (l *Loader) await(ctx context.Context, attempt func() error) error {
 	defer l.starting.blocked.Store(nil)
 	var logged string
 	for pause := time.Second; ; pause = min(2*pause, maxStartPause) {
-		err := l.withOwnStore(storage, attempt)
+		err := attempt()
 		reason := waitReason(err)
 		if err != nil && ctx.Err() != nil {
 			return ctx.Err()
@@ -230,7 +235,7 @@ func (l *Loader) recoverFrom(ctx context.Context, b *layout.Bucket, storage *bac
 	opt := restore.Options{
 		Claim: !options.ReadOnly(l.settings.Config), Jobs: restore.DefaultJobs, Room: storage.Free, Erase: storage.Erase,
 		Tokens: tokens.New(records, tokens.Options{}).Restore, TempDir: l.settings.Storage.Embedded, Quotas: l.settings.Policy,
-		WithoutConfig: l.settings.File == "", Setup: l.settings.Config.Bucket.Setup,
+		WithoutConfig: l.settings.File == "", Setup: l.settings.Config.SetupValue(),
 	}
 	if opt.Claim {
 		// The claim checks the marker again. This check only spares the operator a long wait.

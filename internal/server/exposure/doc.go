@@ -7,6 +7,9 @@
 // only the file. A file that fails its checksum is evidence of logins, and the next start rewrites
 // it.
 //
+// The marker also records the key setup, a random value from "init". A store that has had access
+// rules refuses a file with another value, until the operator removes the key.
+//
 // # Shared storage
 //
 // In a cluster and on groups, the first registry that starts with logins stores the record. What

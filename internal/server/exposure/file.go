@@ -24,6 +24,9 @@ func ReadFile(s *config.Settings, hadSection func(key string) bool) (File, error
 		return f, fmt.Errorf("cannot tell whether this store has had logins: %w; let the registry's user read the data directory", err)
 	default:
 		f.Marker, isIntact = parseMarker(text)
+		if !isIntact {
+			f.Setup = s.Config.Setup // Damage must not lock out the store's own file.
+		}
 	}
 	if !isIntact {
 		// Client CAs that are still there may always have been optional.

@@ -1,6 +1,7 @@
 package exposure
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -14,6 +15,8 @@ type Marker struct {
 	// HadVariable is true if REGISTRY_AUTH=none was set at the last start with logins. The variable
 	// is then a leftover, which says nothing about their removal.
 	HadVariable bool `json:"variable"`
+	// Setup is the value from "init" in the last configuration that had one.
+	Setup string `json:"setup,omitempty"`
 }
 
 // parseMarker takes any text that is not a marker for evidence of logins. That covers damage, and
@@ -26,7 +29,7 @@ func parseMarker(text []byte) (m Marker, isIntact bool) {
 }
 
 func (m Marker) encode() []byte {
-	text, _ := datadir.Encode(m) // Booleans always have an encoding.
+	text, _ := datadir.Encode(m) // Booleans and strings always have an encoding.
 	return text
 }
 
@@ -35,7 +38,10 @@ func (m Marker) after(s *config.Settings) Marker {
 	if !s.HasLogins() {
 		return m
 	}
-	return Marker{Logins: true, Rules: m.Rules || s.Policy.Access != nil, HadVariable: s.AuthNone.InVariable}
+	return Marker{
+		Logins: true, Rules: m.Rules || s.Policy.Access != nil, HadVariable: s.AuthNone.InVariable,
+		Setup: cmp.Or(s.Config.SetupValue(), m.Setup),
+	}
 }
 
 // Check returns a Refusal if the settings have lost the store's logins or its access rules.
@@ -44,7 +50,7 @@ func (m Marker) Check(s *config.Settings) error {
 		`as in "serve --config config.yml"; to open the store to everyone, `
 	switch {
 	case s.HasLogins():
-		return m.checkRules(s)
+		return cmp.Or(m.checkRules(s), m.checkSetup(s))
 	case !m.Logins, s.AuthNone.InFile:
 		return nil
 	case m.HadVariable:
@@ -68,10 +74,24 @@ func (m Marker) checkRules(s *config.Settings) error {
 		`to give every login full access, write this rule there: {name: everything, repositories: ["**"], %s}`, grants))
 }
 
-// CheckReload returns a Refusal if a reloaded configuration lacks the access rules of the running
-// one, and a restart would refuse it too.
+// checkSetup refuses a new file from "init", whose default rules may open what the store's rules
+// have protected. It ignores bucket.setup, whose files are older than Marker.Setup.
+func (m Marker) checkSetup(s *config.Settings) error {
+	if !m.Rules || s.Config.Setup == "" || s.Config.Setup == m.Setup {
+		return nil
+	}
+	source := "the earlier file"
+	if url := s.Config.Bucket.URL; url != "" {
+		source += fmt.Sprintf(`, or from the output of "bucket policy %s"`, url)
+	}
+	return Refusal(`this store has had access rules, but the configuration is a new one from "init", which may lack them; ` +
+		"copy them from " + source + `, and remove the key "setup" once the file is right`)
+}
+
+// CheckReload returns a Refusal if a reloaded configuration has lost the access rules of the
+// running one, and a restart would refuse it too.
 func CheckReload(running, reloaded *config.Settings) error {
-	if running.Policy.Access == nil || reloaded.Policy.Access != nil {
+	if running.Policy.Access == nil {
 		return nil
 	}
 	return Marker{}.after(running).Check(reloaded)

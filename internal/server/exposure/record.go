@@ -9,7 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-const markerKey = "elliptics-registry:logins"
+// MarkerKey names the record of the marker.
+const MarkerKey = "elliptics-registry:logins"
 
 // Record is the marker of a cluster or of Elliptics groups, which may be unreachable at the start.
 type Record struct {
@@ -65,13 +66,13 @@ func (r *Record) Update(ctx context.Context) error {
 		return err
 	}
 	if next := m.after(r.settings); next != m {
-		return r.records.Save(ctx, markerKey, next.encode())
+		return r.records.Save(ctx, MarkerKey, next.encode())
 	}
 	return nil
 }
 
 func (r *Record) load(ctx context.Context) (Marker, error) {
-	rec, err := r.records.Read(ctx, markerKey)
+	rec, err := r.records.Read(ctx, MarkerKey)
 	switch {
 	case err != nil:
 		return Marker{}, err

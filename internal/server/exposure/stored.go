@@ -50,11 +50,15 @@ func (s Stored) Inherit(ctx context.Context, backup layout.Marker) error {
 	if err != nil {
 		return err
 	}
-	text := Marker(own.With(backup)).encode()
+	merged := own.With(backup)
+	if backup.Rules && s.Settings.Config.Setup == "" {
+		merged.Setup = backup.Setup // A file that has only served the empty store is still a new one.
+	}
+	text := Marker(merged).encode()
 	if err := (datadir.Dir{Path: s.Settings.Storage.Embedded}).Write(datadir.Logins, text); err != nil {
 		return fmt.Errorf("cannot record that the backup has had logins: %w", err)
 	}
-	return s.Records.Save(ctx, markerKey, text)
+	return s.Records.Save(ctx, MarkerKey, text)
 }
 
 func (s Stored) record() *Record { return &Record{records: s.Records} }

@@ -65,11 +65,11 @@ func missingClients(before, after []string) []string {
 	})
 }
 
-// missingFor is like missingClients, but knows that "users" lets machines only pull.
+// missingFor is like missingClients, but knows whom "users" excludes.
 func (s *side) missingFor(action policy.Action, before, after []string) []string {
 	named := filter(after, func(entry string) bool { return entry != "users" })
 	return filter(before, func(entry string) bool {
-		if action != policy.Pull && s.rules.Access.IsMachine(strings.TrimPrefix(entry, "group:")) {
+		if !s.rules.Access.UsersIncludes(strings.TrimPrefix(entry, "group:"), action) {
 			return len(missingClients([]string{entry}, named)) > 0
 		}
 		return len(missingClients([]string{entry}, after)) > 0

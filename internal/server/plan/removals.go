@@ -96,7 +96,7 @@ func (c *comparison) proposedGrantees(action policy.Action, pattern, userFrom st
 func (c *comparison) mayNameUnknownUsers(entry string) bool {
 	auth := c.Settings.Config.Auth
 	for _, issuer := range auth.OIDC {
-		if entry == "users" || strings.HasPrefix(strings.TrimPrefix(entry, "group:"), issuer.Name+":") {
+		if (entry == "users" && issuer.CountsAsUsers()) || strings.HasPrefix(strings.TrimPrefix(entry, "group:"), issuer.Name+":") {
 			return true
 		}
 	}

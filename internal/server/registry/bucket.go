@@ -124,7 +124,7 @@ func (h *Registry) saveSettings(s *config.Settings) {
 		return
 	}
 	if s.File != "" || text != "" {
-		h.savedSettings.Store(&layout.Settings{YAML: text, Needs: s.SectionsOfPolicy(), Setup: s.Config.Bucket.Setup})
+		h.savedSettings.Store(&layout.Settings{YAML: text, Needs: s.SectionsOfPolicy(), Setup: s.Config.SetupValue()})
 	}
 }
 

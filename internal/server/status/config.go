@@ -27,7 +27,6 @@ var (
 	configUnusable   = problem.Define("config-file-unusable", problem.Warning)
 	configWarning    = problem.Define("config-warning", problem.Notice)
 	configReadOnly   = problem.Define("config-read-only", problem.Notice)
-	directoryChanged = problem.Define("storage-directory-changed", problem.Notice)
 	directoryMissing = problem.Define("storage-directory-missing", problem.Critical)
 	filesMissing     = problem.Define("storage-files-missing", problem.Critical)
 )
@@ -151,18 +150,6 @@ func (m *Monitor) configNotices(context.Context) (list []problem.Problem, _ erro
 		}
 	}
 	return list, nil
-}
-
-// changedDirectoryNotices reports an empty start at a new path, unless the cluster or the bucket
-// fills the directory.
-func (m *Monitor) changedDirectoryNotices(context.Context) ([]problem.Problem, error) {
-	previous := m.settings.PreviousDirectory
-	if previous == "" || m.storage.Cluster != nil || m.config.Bucket.Restore {
-		return nil, nil
-	}
-	return []problem.Problem{directoryChanged.New(
-		fmt.Sprintf("The registry has started empty in %s, although its images were in %s.", m.settings.Storage.Embedded, previous),
-		"If you have moved the data, set storage.elliptics.embedded to the exact path of the copy. Then restart the registry, which also ends this notice.")}, nil
 }
 
 // newDirectoryCheck returns a check that the data directory and its data files are still the ones

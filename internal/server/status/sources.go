@@ -38,7 +38,6 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the recent failures", Check: m.failureProblems},
 		{Name: "the data directory", Check: m.newDirectoryCheck(), Interval: 5 * time.Second},
 		{Name: "the protections in the data directory", Check: m.registry.Files.Problems},
-		{Name: "the previous data directory", Check: m.changedDirectoryNotices},
 		{Name: "the data files", Check: m.lostRecordProblems, Interval: 5 * time.Second},
 		{Name: "lost revocations", Check: m.suspensionProblems, Interval: 5 * time.Second},
 		{Name: "garbage collection", Check: m.pendingLossProblems, Interval: 5 * time.Second},

@@ -86,6 +86,14 @@ func SavedName(stored []byte) string {
 	return t.name()
 }
 
+// SavedNamespace returns the namespace of a valid team among the tokens of a backup, or else "".
+func SavedNamespace(stored []byte) string {
+	if t, err := decodeSaved(stored); err == nil && IsSaved(stored) {
+		return t.Entries[0].Namespace
+	}
+	return ""
+}
+
 func (t saved) name() string { return path.Base(t.Entries[0].Namespace) }
 
 func (t saved) isValid() bool {
