@@ -165,8 +165,9 @@ func TestTeamCommands(t *testing.T) {
 	clitest.Await(t, "the new password file", func() bool {
 		return strings.Contains(s.byURL(0, "team list URL").ErrOut, `the role of "lea" in the team "shop" grants nothing`)
 	})
-	require.Contains(t, s.Run(0, "user add lea"), "inherits the role lead")
-	require.Contains(t, s.Run(0, "user rm lea"), token.ID)
+	require.Contains(t, s.Run(cli.StatusProblems, "user add lea"), "is still a lead of the team shop")
+	s.Run(0, "user add lea --adopt")
+	require.Contains(t, s.Run(0, "user rm lea --keep-tokens"), token.ID)
 	require.Regexp(t, `^TEAM.*\nshop +robot:ci@shop +reader\n$`, s.byURL(0, "team list URL").Out)
 
 	s.Configure("prefix: teams}", "prefix: projects}")

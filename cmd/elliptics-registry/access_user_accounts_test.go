@@ -295,8 +295,9 @@ policy: {access: [{name: all, repositories: ["**"], pull: ["company:*"]}]}
 	_, _, err := tokens.New(s.Storage.Store(), tokens.Options{}).Create(t.Context(), tokens.Token{For: policy.User{Name: "company:sam"}})
 	require.NoError(t, err)
 
+	require.Equal(t, "company:sam\n", s.Run(0, "user list"))
 	require.Contains(t, s.Run(cli.StatusProblems, "user rm robot:ci"), "token revoke")
-	require.Regexp(t, `company:sam still has access.* run "elliptics-registry user rm company:sam --config \S+"`, s.Run(0, "user rm company:Sam"))
+	require.Regexp(t, `company:sam still has access.* run "elliptics-registry user rm company:sam --config \S+"`, s.Run(cli.StatusProblems, "user rm company:Sam"))
 	require.Contains(t, s.Run(0, "user rm company:sam"), "the issuer must refuse the user too")
 	require.NotContains(t, s.Run(0, "token list"), "company:sam")
 }
@@ -325,7 +326,7 @@ policy: {access: [{name: operators, repositories: ["**"], push: [root], admin: [
 
 	require.NoError(t, live.Start())
 	require.True(t, isSignedIn(live))
-	live.byURL(0, "user rm URL company:sam")
+	live.byURL(cli.StatusProblems, "user rm URL company:sam") // Nothing records the name, but it is locked out.
 	require.False(t, isSignedIn(live))
 	live.Run(0, "bucket sync")
 	live.ShutDown()

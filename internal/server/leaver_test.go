@@ -65,11 +65,15 @@ func TestAnAdministratorRemovesAUserOfAnIssuer(t *testing.T) {
 	t.Parallel()
 	c := newCompany(t)
 	forRobot := url.Values{"for": {"robot:ci@shop"}}
-	c.sam.submit(http.StatusOK, "/ui/tokens/create", forRobot)
+	robotsToken := tokenSecret.FindString(c.sam.submit(http.StatusOK, "/ui/tokens/create", forRobot))
+	anonymous(t).Expect(http.StatusOK, "GET", c.url+"/v2/", nil, loginWith(robotsToken)...)
 	anonymous(t).Expect(http.StatusOK, "GET", c.url+"/v2/", nil, loginWith(c.samsToken)...)
 	people := func() string { return as(t, "alice").Expect(http.StatusOK, "GET", c.url+"/ui/people", nil).Text() }
 	require.Regexp(t, `"issuer_users": \[\s*\{\s*"name": "company:sam"`, people())
 	require.Contains(t, c.alice.open("/ui/people").Text(), "Remove company:sam?")
+	for _, path := range []string{"/ui/people", "/ui/team/shop/members"} {
+		require.Regexp(t, `(?s)has created these tokens of robots.*ci@.*shop, (never|last) used.*name="keep_tokens"`, c.alice.open(path).Text())
+	}
 
 	remove := func(b browser, status int, name string) string {
 		return b.submit(status, "/ui/accounts/remove", url.Values{"name": {name}})
@@ -78,12 +82,19 @@ func TestAnAdministratorRemovesAUserOfAnIssuer(t *testing.T) {
 	for _, name := range []string{"robot:ci@shop", "group:company:leads", "company:", "company:a\nb", "alice:s3cr3t"} {
 		require.NotContains(t, remove(c.alice, http.StatusBadRequest, name), "s3cr3t")
 	}
-	require.Contains(t, remove(c.alice, http.StatusOK, "company:samuel"), "check its spelling")
+	require.Contains(t, remove(c.alice, http.StatusNotFound, "company:samuel"), "for the spelling")
+	withoutIssuer := url.Values{"name": {"sam"}, "of_issuer": {"true"}}
+	require.Contains(t, c.alice.submit(http.StatusBadRequest, "/ui/accounts/remove", withoutIssuer), "as in company:sam")
+
+	failure := c.storage.Fail(0, wire.CmdWrite, -1, node.Fault{Status: wire.ErrIO})
+	require.Contains(t, remove(c.alice, http.StatusServiceUnavailable, "company:sam"), "repeat the removal")
+	failure.Stop()
 
 	page := remove(c.alice, http.StatusOK, "company:sam")
 	require.NotContains(t, page, "check its spelling")
 	require.Contains(t, page, "the issuer must refuse the user too")
-	require.Contains(t, page, "of robot:ci@shop, which company:sam has created")
+	require.Contains(t, page, "revoked 1 token of robot:ci@shop, which company:sam has created")
+	anonymous(t).Expect(http.StatusUnauthorized, "GET", c.url+"/v2/", nil, loginWith(robotsToken)...)
 	require.Contains(t, c.sam.submit(http.StatusForbidden, "/ui/tokens/create", forRobot), "Sign in to create")
 	anonymous(t).Expect(http.StatusUnauthorized, "GET", c.url+"/v2/", nil, loginWith(c.samsToken)...)
 	require.NotContains(t, people(), "company:sam", "neither a token nor a membership is left")
@@ -116,8 +127,12 @@ func TestANameInAnotherCaseGetsAWarning(t *testing.T) {
 	require.Contains(t, c.alice.submit(http.StatusOK, "/ui/accounts/remove", url.Values{"name": {"company:SAM"}}), stillIn)
 	anonymous(t).Expect(http.StatusOK, "GET", c.url+"/v2/", nil, loginWith(c.samsToken)...)
 
+	again := func() string {
+		return as(t, "alice").PostJSON(http.StatusNotFound, c.url+"/ui/accounts/remove", `{"name": "company:Sam"}`).Text()
+	}
+	require.Contains(t, again(), stillIn)
 	require.NotContains(t, remove("company:sam"), "still has access")
-	require.NotContains(t, remove("company:Sam"), "still has access")
+	require.NotContains(t, again(), "still has access")
 }
 
 func TestOnAFullDiskPeopleSignInAndLearnTheCause(t *testing.T) {

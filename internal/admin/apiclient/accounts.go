@@ -24,7 +24,10 @@ func (c *Client) Directory(ctx context.Context) (d *Directory, notices []string,
 
 // Profiles returns the users with their groups and teams. It requires the admin permission.
 func (c *Client) Profiles(ctx context.Context) ([]policy.Profile, error) {
-	var result struct{ Users []policy.Profile }
+	var result struct {
+		Users       []policy.Profile
+		IssuerUsers []policy.Profile `json:"issuer_users"`
+	}
 	err := c.call(ctx, "people", nil, nil, &result)
-	return result.Users, err
+	return append(result.Users, result.IssuerUsers...), err
 }

@@ -24,7 +24,7 @@ type InviteRequest struct {
 	Reset  bool     `json:"reset,omitempty"`              // end the password, sessions, and tokens of an existing account
 	Team   string   `json:"team,omitempty" param:"blank"` // a team that the account joins
 	Role   string   `json:"role,omitempty"`               // the role in that team: reader (the default), developer, or lead
-	Adopt  bool     `json:"adopt,omitempty"`              // give a new account the images that its home already has
+	Adopt  bool     `json:"adopt,omitempty"`              // give a new account the home and the rules of an earlier user with its name
 }
 
 // SetGroupsRequest replaces the groups of an account.
@@ -37,6 +37,15 @@ type SetGroupsRequest struct {
 // RemoveUserRequest names an account, or a user of an issuer as ISSUER:NAME.
 type RemoveUserRequest struct {
 	Name string `json:"name" param:"required"` // the name of an account, or ISSUER:NAME
+	Leaving
+	// OnlyOfIssuer refuses the name of an account.
+	OnlyOfIssuer bool `json:"-" form:"of_issuer"`
+}
+
+// Leaving holds the options of a removal from the registry or from a team.
+type Leaving struct {
+	KeepTokens bool `json:"keep_tokens,omitempty"` // keep the robots' tokens that the user has created or last rotated
+	DryRun     bool `json:"dry_run,omitempty"`     // only return the warnings
 }
 
 // NewPassword is the password that an account chooses.

@@ -9,6 +9,7 @@ var PlanTeams = Op[PlanTeamsRequest, TeamPlan]{"teams/plan"}
 type PlanTeamsRequest struct {
 	File         string `json:"file" param:"required"`   // the YAML text
 	RemoveRobots bool   `json:"remove_robots,omitempty"` // also remove a team's own robots that the file lacks
+	KeepTokens   bool   `json:"keep_tokens,omitempty"`   // keep the robots' tokens that removed members have created
 	AllTeams     bool   `json:"all_teams,omitempty"`     // refuse the request unless the user may see every team
 }
 
@@ -20,7 +21,7 @@ type TeamPlan struct {
 	Problems []string `json:"problems,omitempty"`
 	// The teams that the file omits, among those that the user may see. No change concerns them.
 	Omitted []string `json:"omitted,omitempty"`
-	// The warnings that the changes cause, such as the tokens that a removed lead leaves behind.
+	// The warnings that the changes cause, such as the tokens that the removal of a lead revokes.
 	Warnings []string `json:"warnings,omitempty"`
 	// The reasons why the file cannot be applied.
 	Mistakes []FileMistake `json:"mistakes,omitempty"`

@@ -37,6 +37,7 @@ type AddMemberRequest struct {
 type RemoveMemberRequest struct {
 	Team   string `json:"team" param:"required"`
 	Member string `json:"member,omitempty" param:"required"`
+	Leaving
 }
 
 // ChangedTeam describes the team that a request has changed.

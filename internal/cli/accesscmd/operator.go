@@ -31,15 +31,20 @@ func withOperator(cmd *cobra.Command, settings *config.Settings, tool func(peopl
 		return err
 	}
 	return local.WithStorage(cmd, settings, func(s *backend.Storage) error {
-		fileUsers := func() ([]string, error) { return namesInFile(settings) }
-		operator := people.NewOperator(localTokens(settings, s), accounts.New(s.Store()), fileUsers,
-			people.IssuersOf(settings.Config), settings.Policy, slog.New(slog.DiscardHandler))
+		operator := localOperator(settings, s)
 		operator.Audit = func(record access.Record) {
 			record.User = local.SystemUser()
 			audit.Write(record)
 		}
 		return tool(operator)
 	})
+}
+
+// localOperator returns an operator that can only read, because it has no audit log.
+func localOperator(settings *config.Settings, s *backend.Storage) people.Operator {
+	fileUsers := func() ([]string, error) { return namesInFile(settings) }
+	return people.NewOperator(localTokens(settings, s), accounts.New(s.Store()), fileUsers,
+		people.IssuersOf(settings.Config), settings.Policy, slog.New(slog.DiscardHandler))
 }
 
 func namesInFile(settings *config.Settings) ([]string, error) {

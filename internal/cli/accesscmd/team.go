@@ -117,13 +117,16 @@ func teamRmMemberCommand() *cobra.Command {
 		Aliases: []string{"remove-member", "delete-member"},
 		Short:   "Remove a member or a robot from a team",
 		Long: `Remove a member or a robot from a team. The role ends on all machines within ten seconds,
-and "team add" gives it back. The tokens, rules, and webhooks that a lead has created for the
-team stay in effect, and the command lists them.
+and "team add" gives it back. The rules and webhooks that a lead has created for the team stay
+in effect, and the command lists them.
 
-Removing one of the team's own robots also ends its tokens, which cannot be undone.` + cli.ExitHelp,
+The tokens that a person has created or last rotated for the team's own robots are revoked, and
+so are all tokens of a removed robot of the team. That cannot be undone. --dry-run lists the
+person's tokens, so that you can rotate them first.` + cli.ExitHelp,
 	}
+	addLeavingFlags(cmd, &change.Leaving)
 	return sendTeamChange(cmd, ops.RemoveMember, &change, []*string{&change.Team, &change.Member}, func(t ops.ChangedTeam) string {
-		return fmt.Sprintf("removed %q from the team %q", change.Member, t.Name)
+		return fmt.Sprintf("%s %q from the team %q", removedOrWould(change.Leaving), change.Member, t.Name)
 	})
 }
 

@@ -26,7 +26,7 @@ type AppliedTeams struct {
 
 type teamApplyFlags struct {
 	target.CallFlags
-	dryRun, check, removeRobots, allTeams bool
+	dryRun, check, removeRobots, keepTokens, allTeams bool
 }
 
 func teamApplyCommand() *cobra.Command {
@@ -48,6 +48,9 @@ removed only with --remove-robots, because the end of their tokens cannot be und
 that the file omits are untouched, and no team is ever removed. --dry-run and --check name
 those teams, and with --all-teams, they are a difference that makes the exit status 1.
 
+As with "team rm-member", a removal revokes the tokens that the person has created for the
+team's own robots. --dry-run lists them.
+
 Changes need the password of an administrator, or of the teams' lead. A token with the admin
 permission suffices for --dry-run and --check.
 
@@ -61,6 +64,7 @@ stays, a member is inactive, a team is suspended, or --check or --all-teams foun
 	cli.DryRunVar(cmd.Flags(), &flags.dryRun, "print the changes, but make none")
 	cmd.Flags().BoolVar(&flags.check, "check", false, "change nothing, and exit with 1 if the teams differ from the file")
 	cmd.Flags().BoolVar(&flags.removeRobots, "remove-robots", false, "also remove a team's own robots that the file lacks, which ends their tokens")
+	cmd.Flags().BoolVar(&flags.keepTokens, "keep-tokens", false, keepTokensUsage)
 	cmd.Flags().BoolVar(&flags.allTeams, "all-teams", false, "exit with 1 if the registry has a team that the file omits")
 	flags.FreeArguments = true
 	flags.GivesVerdict = true
@@ -87,7 +91,8 @@ func (f *teamApplyFlags) run(cmd *cobra.Command, path string) error {
 		return err
 	}
 	return f.Call(cmd.Context(), func(c *target.Connection) error {
-		plan, err := apiclient.Do(cmd.Context(), c.Client, ops.PlanTeams, ops.PlanTeamsRequest{File: text, RemoveRobots: f.removeRobots, AllTeams: f.allTeams})
+		request := ops.PlanTeamsRequest{File: text, RemoveRobots: f.removeRobots, KeepTokens: f.keepTokens, AllTeams: f.allTeams}
+		plan, err := apiclient.Do(cmd.Context(), c.Client, ops.PlanTeams, request)
 		if err != nil {
 			return err
 		}
@@ -105,7 +110,7 @@ func (f *teamApplyFlags) run(cmd *cobra.Command, path string) error {
 			}
 			warnOfEach(cmd, plan.Warnings)
 		default:
-			err = result.apply(cmd, c.Client, out)
+			err = result.apply(cmd, c.Client, out, ops.Leaving{KeepTokens: f.keepTokens})
 		}
 		if namesOmitted := f.dryRun || f.check || f.allTeams; namesOmitted && len(plan.Omitted) > 0 {
 			fmt.Fprintf(out, "the file omits %s: %s\n", english.Plural(len(plan.Omitted), "team", ""), strings.Join(plan.Omitted, ", "))
@@ -126,10 +131,10 @@ func refuseTeamFile(cmd *cobra.Command, path string, mistakes []ops.FileMistake)
 }
 
 // apply stops at the first failure, because later changes rely on the earlier ones.
-func (a *AppliedTeams) apply(cmd *cobra.Command, client *apiclient.Client, out io.Writer) error {
+func (a *AppliedTeams) apply(cmd *cobra.Command, client *apiclient.Client, out io.Writer, leaving ops.Leaving) error {
 	a.Warnings = nil // The plan has only predicted them.
 	for _, change := range a.Changes {
-		changed, err := client.ChangeTeam(cmd.Context(), change)
+		changed, err := client.ChangeTeam(cmd.Context(), change, leaving)
 		if err != nil {
 			return fmt.Errorf("made %d of %s, but could not %s: %w", a.Applied, english.Plural(len(a.Changes), "change", ""), describeTeamChange(change), err)
 		}

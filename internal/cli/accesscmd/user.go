@@ -36,7 +36,7 @@ with "user invite". Their users choose and change their passwords in the browser
 registry notices each change immediately. In a cluster, copy the file to the other machines.
 
 Exit status: 0 success, 1 failed, 2 wrong usage or a bad configuration, 3 the registry
-at a URL was unreachable or failed.`,
+at a URL was unreachable or failed, or a removal did not finish.`,
 		Args: cobra.NoArgs,
 	}
 	cmd.AddCommand(userInviteCommand(), userSetGroupsCommand(), userAddCommand(), userPasswdCommand(), userRmCommand(), userListCommand())
@@ -46,6 +46,7 @@ at a URL was unreachable or failed.`,
 func userAddCommand() *cobra.Command {
 	var users userFile
 	var source cli.PasswordSource
+	var adopt bool
 	cmd := &cobra.Command{
 		Use:         "add NAME",
 		Short:       "Add a user to the password file, and print a generated password",
@@ -61,6 +62,11 @@ func userAddCommand() *cobra.Command {
 				if current.Find(name) != nil {
 					return fmt.Errorf(`%q is the name of an account; choose another name, or remove the account with "user rm"`, name)
 				}
+				if !adopt && !users.has(name) {
+					if err := checkInheritsNothing(cmd, users.settings, name); err != nil {
+						return err
+					}
+				}
 				if err := local.CreateFile(users.path, nil, true); err != nil && !errors.Is(err, fs.ErrExist) {
 					return err
 				}
@@ -68,13 +74,13 @@ func userAddCommand() *cobra.Command {
 					return err
 				}
 				warnOfEach(cmd, accounts.CaseWarnings(name, users.with(current)))
-				warnOfEach(cmd, leftoverMemberships(readTeams(cmd, users.settings), name))
 				return nil
 			})
 		},
 	}
 	users.addFlags(cmd)
 	source.AddFlag(cmd)
+	cmd.Flags().BoolVar(&adopt, "adopt", false, adoptUsage)
 	return cmd
 }
 
@@ -109,30 +115,6 @@ func userPasswdCommand() *cobra.Command {
 	return cmd
 }
 
-func userRmCommand() *cobra.Command {
-	var users userFile
-	var registry target.Registry
-	cmd := &cobra.Command{
-		Use:   "rm [URL] NAME",
-		Short: "Remove a user, which also invalidates the user's tokens",
-		Long: `Remove a user. The user's password, tokens, and browser sessions stop working within ten
-seconds, and the user's roles in teams are removed. This cannot be undone: a later user with the
-same name gets none of these back. The user's images stay, and so do the tokens that the user
-created for robots. Access rules match by name, so a later user gets the home with its images.
-
-ISSUER:NAME removes a user of single sign-on. The issuer must refuse the user too, because the
-user's groups and the rules apply again at the next sign-in.
-
-With a URL, remove an account or a user of an issuer from any machine. The login must be an
-administrator's password.`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error { return removeLocalUser(&registry, &users, args[0]) },
-	}
-	users.addFlags(cmd)
-	acceptURL(cmd, &registry, func(c *target.Connection, args []string) error { return removeRemoteUser(&registry, c, args[0]) })
-	return cmd
-}
-
 // with returns the users of the file and the accounts, by name.
 func (f *userFile) with(current *accounts.Snapshot) map[string]policy.User {
 	inFile, _, _ := credentials.ReadPasswords(f.path) // The change reports an unreadable file.
@@ -149,21 +131,14 @@ func userListCommand() *cobra.Command {
 	var users userFile
 	cmd := &cobra.Command{
 		Use:         "list [URL]",
-		Short:       "List the users and accounts, one on each line",
+		Short:       "List the users, including accounts and users of issuers, one on each line",
 		Args:        cobra.NoArgs,
 		Annotations: cli.ReadOnly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := users.find(); err != nil {
+			all, err := users.all(cmd)
+			if err != nil {
 				return err
 			}
-			passwords, mistakes, err := credentials.ReadPasswords(users.path)
-			if err != nil {
-				return local.ExplainPermission(err)
-			}
-			for _, mistake := range mistakes {
-				cmd.PrintErrln(mistake)
-			}
-			all := readAccounts(cmd, users.settings).UsersWith(slices.Collect(maps.Keys(passwords)))
 			if showsProfiles(cmd, report) {
 				return printProfiles(cmd, report, users.profiles(cmd, all))
 			}
@@ -184,6 +159,31 @@ func userListCommand() *cobra.Command {
 		return printProfiles(cmd, report, UserList{profiles})
 	})
 	return cmd
+}
+
+// all returns the users of the file, the accounts, and the known users of issuers, by name.
+func (f *userFile) all(cmd *cobra.Command) (map[string]policy.User, error) {
+	if err := f.load(); err != nil {
+		return nil, err
+	}
+	var inFile []string
+	if f.path != "" {
+		passwords, mistakes, err := credentials.ReadPasswords(f.path)
+		if err != nil {
+			return nil, local.ExplainPermission(err)
+		}
+		for _, mistake := range mistakes {
+			cmd.PrintErrln(mistake)
+		}
+		inFile = slices.Collect(maps.Keys(passwords))
+	} else if len(f.settings.Config.Auth.OIDC) == 0 {
+		return nil, f.errNoFile()
+	}
+	all := readAccounts(cmd, f.settings).UsersWith(inFile)
+	for _, name := range readIssuerUsers(cmd, f.settings) {
+		all[name] = policy.User{Name: name}
+	}
+	return all, nil
 }
 
 func (f *userFile) profiles(cmd *cobra.Command, users map[string]policy.User) UserList {
@@ -229,6 +229,10 @@ func (f *userFile) find() error {
 	if f.path != "" {
 		return nil
 	}
+	return f.errNoFile()
+}
+
+func (f *userFile) errNoFile() error {
 	return cli.Usagef(`%s has no auth.htpasswd; add that section, or write a new configuration with "init"`, f.config)
 }
 

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -56,7 +55,7 @@ works once, for seven days. Send it privately, because anybody can use it.
 	cmd.Flags().StringVar(&request.Team, "team", "", "`team` that the account joins")
 	cmd.Flags().StringVar(&request.Role, "role", "", "`role` in that team: reader, developer, or lead (default: reader)")
 	cli.OfferValues(cmd, "role", policy.Roles...)
-	cmd.Flags().BoolVar(&request.Adopt, "adopt", false, "give the new account the images that its home already has, including deleted ones")
+	cmd.Flags().BoolVar(&request.Adopt, "adopt", false, adoptUsage)
 	cmd.Flags().BoolVar(&request.Reset, "reset", false, "end the password and tokens of an existing account, which keeps its teams, and by default its groups")
 	return cmd
 }
@@ -103,20 +102,6 @@ func acceptURL(cmd *cobra.Command, registry *target.Registry, remote func(c *tar
 	registry.Attach(cmd)
 }
 
-func removeRemoteUser(registry *target.Registry, c *target.Connection, name string) error {
-	cmd := registry.Cmd
-	removed, err := apiclient.Do(cmd.Context(), c.Client, ops.RemoveUser, ops.RemoveUserRequest{Name: name})
-	if err == nil {
-		kind := "account"
-		if strings.Contains(name, ":") {
-			kind = "user"
-		}
-		cmd.PrintErrf("removed the %s %q\n", kind, name)
-		warnWithAdvice(registry, removed.Warnings)
-	}
-	return err
-}
-
 func listRemoteUsers(cmd *cobra.Command, c *target.Connection) error {
 	directory, notices, err := c.Directory(cmd.Context())
 	if err != nil {
@@ -129,6 +114,13 @@ func listRemoteUsers(cmd *cobra.Command, c *target.Connection) error {
 	var names []string
 	for _, user := range slices.Concat(directory.Users, directory.Accounts) {
 		names = append(names, user.Name)
+	}
+	profiles, err := c.Profiles(cmd.Context())
+	if err != nil {
+		cmd.PrintErrln("warning: the users of issuers cannot be read:", err)
+	}
+	for _, p := range profiles {
+		names = append(names, p.Name)
 	}
 	printUsers(cmd, names)
 	return nil

@@ -2,15 +2,19 @@ package accesscmd
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
+	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -20,9 +24,75 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
 )
 
+func userRmCommand() *cobra.Command {
+	var users userFile
+	var registry target.Registry
+	var request ops.RemoveUserRequest
+	cmd := &cobra.Command{
+		Use:   "rm [URL] NAME",
+		Short: "Remove a user, and revoke the user's tokens and those that the user created for robots",
+		Long: `Remove a user. The user's password, tokens, and browser sessions stop working within ten
+seconds, and the user's roles in teams are removed. The robots' tokens that the user has created
+or last rotated are revoked too. --dry-run lists them, so that you can rotate them first.
+
+This cannot be undone. The user's images stay. A later user with the same name gets the home
+with its images, and the rules that list the name, only with --adopt.
+
+ISSUER:NAME removes a user of single sign-on. The issuer must refuse the user too, because the
+user's groups and the rules apply again at the next sign-in.
+
+With a URL, remove an account or a user of an issuer from any machine. The login must be an
+administrator's password.
+
+Exit status: 0 success, 1 nothing has this name, or the password file cannot be changed, 2 wrong
+usage, 3 the removal did not finish, so repeat it.`,
+		Args:        cobra.ExactArgs(1),
+		Annotations: cli.ReadOnlyWith("dry-run"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			request.Name = args[0]
+			return removeLocalUser(&registry, &users, request)
+		},
+	}
+	users.addFlags(cmd)
+	addLeavingFlags(cmd, &request.Leaving)
+	acceptURL(cmd, &registry, func(c *target.Connection, args []string) error {
+		request.Name = args[0]
+		return removeRemoteUser(&registry, c, request)
+	})
+	return cmd
+}
+
+const keepTokensUsage = "keep the robots' tokens that a removed person has created, and could still use"
+
+func addLeavingFlags(cmd *cobra.Command, leaving *ops.Leaving) {
+	cmd.Flags().BoolVar(&leaving.KeepTokens, "keep-tokens", false, keepTokensUsage)
+	cli.DryRunVar(cmd.Flags(), &leaving.DryRun, "list the robots' tokens that would be revoked, but change nothing")
+}
+
+func removedOrWould(leaving ops.Leaving) string {
+	if leaving.DryRun {
+		return "would remove"
+	}
+	return "removed"
+}
+
+func removeRemoteUser(registry *target.Registry, c *target.Connection, request ops.RemoveUserRequest) error {
+	removed, err := apiclient.Do(registry.Cmd.Context(), c.Client, ops.RemoveUser, request)
+	if err != nil {
+		return err
+	}
+	kind := "account"
+	if strings.Contains(request.Name, ":") {
+		kind = "user"
+	}
+	registry.Cmd.PrintErrf("%s the %s %q\n", removedOrWould(request.Leaving), kind, request.Name)
+	warnWithAdvice(registry, removed.Warnings)
+	return nil
+}
+
 // removeLocalUser runs "user rm" on the server.
-func removeLocalUser(registry *target.Registry, users *userFile, name string) error {
-	cmd := registry.Cmd
+func removeLocalUser(registry *target.Registry, users *userFile, request ops.RemoveUserRequest) error {
+	cmd, name := registry.Cmd, request.Name
 	hasColon := strings.Contains(name, ":")
 	find := users.find
 	if hasColon {
@@ -39,19 +109,22 @@ func removeLocalUser(registry *target.Registry, users *userFile, name string) er
 	}
 	before := users.with(readAccounts(cmd, settings))
 	remove := users.removeFromFile
-	// A damaged list hides its accounts, so any name that the file lacks may be an account's.
-	mayBeAccount := mayHaveAccounts(settings) && !users.has(name)
-	if mayBeAccount || (hasColon && settings != nil) {
+	if settings != nil && !users.has(name) && (hasColon || hasStorage(settings)) {
 		remove = users.removeFromStorage
 	}
-	warnings, err := remove(cmd, name)
+	warnings, err := remove(cmd, request)
+	if unknown, ok := errors.AsType[*people.UnknownUserError](err); ok {
+		warnWithAdvice(registry, unknown.Hints)
+		return &people.UnknownUserError{Name: name}
+	}
 	if err != nil {
+		warnWithAdvice(registry, warnings)
 		return err
 	}
-	cmd.PrintErrf("removed the user %q\n", name)
+	cmd.PrintErrf("%s the user %q\n", removedOrWould(request.Leaving), name)
 	warnWithAdvice(registry, append(accounts.CaseWarnings(name, before), warnings...))
 	if settings != nil && namesUser(settings.Policy.Access, name) {
-		cmd.PrintErrf("remove %q from the policy in %s too, or a later user with this name gets the same permissions\n", name, settings.File)
+		cmd.PrintErrf("remove %q from the policy in %s too, because its rules match by name\n", name, settings.File)
 	}
 	return nil
 }
@@ -62,35 +135,54 @@ func (f *userFile) has(name string) bool {
 	return slices.ContainsFunc(slices.Collect(bytes.Lines(text)), func(line []byte) bool { return credentials.IsLineOf(name, line) })
 }
 
-func (f *userFile) removeFromStorage(cmd *cobra.Command, name string) (warnings []string, err error) {
+func (f *userFile) removeFromStorage(cmd *cobra.Command, request ops.RemoveUserRequest) (warnings []string, err error) {
 	err = withOperator(cmd, f.settings, func(o people.Operator) (err error) {
-		warnings, err = o.RemoveUser(cmd.Context(), name)
+		warnings, err = o.RemoveUser(cmd.Context(), request)
 		return err
 	})
-	if errors.Is(err, accounts.ErrUnknown) {
-		_, _, unreadable := credentials.ReadPasswords(f.path)
-		return nil, cmp.Or(local.ExplainPermission(unreadable), f.noUser(name))
+	switch {
+	case err == nil, errors.As(err, new(*people.UnknownUserError)), errors.As(err, new(cli.UsageError)):
+		return warnings, err
+	case errors.Is(err, fs.ErrPermission):
+		return nil, local.ExplainPermission(err)
 	}
-	return warnings, err
+	return warnings, unfinished(err)
 }
 
 // removeFromFile removes a user of the file, even if the storage fails.
-func (f *userFile) removeFromFile(cmd *cobra.Command, name string) (warnings []string, err error) {
-	err = f.change(cmd, access.ActionUserRemove, name, func() error { return htpasswd.Remove(cmd.Context(), f.path, name) })
+func (f *userFile) removeFromFile(cmd *cobra.Command, request ops.RemoveUserRequest) (warnings []string, err error) {
+	name := request.Name
+	switch {
+	case !request.DryRun, strings.Contains(name, ":"): // f.change refuses a colon without repeating it.
+		err = f.change(cmd, access.ActionUserRemove, name, func() error { return htpasswd.Remove(cmd.Context(), f.path, name) })
+	case !f.has(name):
+		err = f.noUser(name)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if f.settings == nil || f.settings.Policy.Access == nil || !hasStorage(f.settings) {
+	if f.settings == nil || !hasStorage(f.settings) {
 		return nil, nil
 	}
-	err = withOperator(cmd, f.settings, func(o people.Operator) error {
-		warnings = o.FinishRemoval(cmd.Context(), name)
-		return nil
+	err = withOperator(cmd, f.settings, func(o people.Operator) (err error) {
+		warnings, err = o.FinishRemoval(cmd.Context(), request)
+		return err
 	})
-	if err != nil {
-		warnings = append(warnings, "the user may still be in teams, or have an account or tokens of robots: "+err.Error())
+	switch {
+	case err == nil:
+		return warnings, nil
+	case request.DryRun:
+		return nil, cli.IncompleteError{Err: err}
 	}
-	return warnings, nil
+	return warnings, cli.IncompleteError{Err: fmt.Errorf("the password of %q is removed, but %w", name, unfinished(err))}
+}
+
+// unfinished tells the user to repeat a removal that the storage has kept from finishing.
+func unfinished(err error) error {
+	if !errors.Is(err, people.ErrUnfinished) {
+		err = fmt.Errorf("%w: %w", people.ErrUnfinished, err)
+	}
+	return cli.IncompleteError{Err: err}
 }
 
 // namesUser reports whether a group or a rule lists a user by name.

@@ -1,14 +1,11 @@
 package accesscmd
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 )
 
@@ -32,15 +29,4 @@ func readTeams(cmd *cobra.Command, settings *config.Settings) *teams.Snapshot {
 		return new(teams.Snapshot)
 	}
 	return current
-}
-
-// leftoverMemberships describes the roles that a new user of the password file inherits.
-func leftoverMemberships(current *teams.Snapshot, name string) (warnings []string) {
-	for _, t := range current.All() {
-		if role := t.RoleOf(policy.User{Name: name}); role != "" {
-			const text = `%q inherits the role %s in the team %q from an earlier user with this name; "team rm-member" ends that`
-			warnings = append(warnings, fmt.Sprintf(text, name, role, t.Name))
-		}
-	}
-	return warnings
 }

@@ -2,6 +2,7 @@ package accesscmd
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -43,6 +44,8 @@ func printProfiles(cmd *cobra.Command, report cli.ReportFlags, list UserList) er
 
 func describeUsage(p policy.Profile) string {
 	switch {
+	case strings.Contains(p.Name, ":"):
+		return "unknown (issuer)"
 	case !p.IsAccount:
 		return "unknown (password file)"
 	case !p.InvitedUntil.IsZero():

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
@@ -62,7 +63,6 @@ func (h *Handler) addAccounts(r *route.Request, d *Directory, notices *display.N
 		return
 	}
 	d.HasAccounts = true
-	d.HasHomes = slices.ContainsFunc(rules.Rules, func(rule policy.AccessRule) bool { return slices.ContainsFunc(rule.Repositories, policy.IsHome) })
 	d.AssignableGroups = rules.Accounts.Groups
 	current, err := h.opt.Accounts.Store.Read(r.Context())
 	if err != nil {
@@ -162,7 +162,7 @@ func (h *Handler) invite(r *route.Request, request ops.InviteRequest) (*route.Re
 		return nil, route.InField("name", route.NewProblem(http.StatusConflict, message))
 	}
 	if !request.Reset && !request.Adopt {
-		if err := h.requireEmptyHome(r.Context(), record.For); err != nil {
+		if err := h.requireNoInheritance(r.Context(), record.For); err != nil {
 			return nil, err
 		}
 	}
@@ -198,23 +198,20 @@ func (h *Handler) invite(r *route.Request, request ops.InviteRequest) (*route.Re
 	return &route.Reply[ops.Invitation]{Result: v, Status: page.Status, Page: page}, nil
 }
 
-// requireEmptyHome fails if a new account would get the images of an earlier user with its name.
-func (h *Handler) requireEmptyHome(ctx context.Context, name string) error {
-	home := h.accessRules().HomeOf(name)
-	if len(home) == 0 {
-		return nil
-	}
+// requireNoInheritance fails if a new account would get the home or the rules of an earlier user
+// with its name.
+func (h *Handler) requireNoInheritance(ctx context.Context, name string) error {
 	current, err := h.opt.Accounts.Store.Read(ctx)
 	if err != nil {
 		return err
 	}
 	if current.Find(name) != nil {
-		return explainAccountError(accounts.ErrExists)
+		return nil // The invitation itself fails.
 	}
-	occupied, err := h.occupiedRepositories(ctx, home.Match)
-	if len(occupied) > 0 {
-		const text = "The home %s already has images, possibly deleted ones. To give them to the new account, select “Adopt existing images”, or add --adopt."
-		return route.InField("adopt", route.NewProblem(http.StatusConflict, fmt.Sprintf(text, strings.Join(home, ", "))))
+	err = h.peopleReader().CheckInheritsNothing(ctx, name, h.storedRepositories())
+	if inheritance, ok := errors.AsType[people.InheritanceError](err); ok {
+		const remedy = " To pass that on to the new account, select “Adopt from an earlier user”, or add --adopt."
+		return route.InField("adopt", route.NewProblem(http.StatusConflict, sentence(inheritance)+remedy))
 	}
 	return err
 }
@@ -271,25 +268,42 @@ func (h *Handler) setGroups(r *route.Request, request ops.SetGroupsRequest) (*ro
 
 func (h *Handler) removeUser(r *route.Request, request ops.RemoveUserRequest) (*route.Reply[ops.ChangedAccount], error) {
 	name := strings.TrimSpace(request.Name)
-	if err := h.checkRemoval(r, name); err != nil {
+	request.Name = name
+	if err := h.checkRemoval(r, request); err != nil {
 		return nil, err
 	}
-	warnings, err := h.peopleOperator(r).RemoveUser(r.Context(), name)
+	warnings, err := h.peopleOperator(r).RemoveUser(r.Context(), request)
 	if err != nil {
-		return nil, explainAccountError(err)
+		return nil, h.explainRemovalError(err)
 	}
 	message := "Removed " + name
 	if !h.opt.Issuers.HasUser(name) {
 		inherited, _ := h.inheritance(r.Context(), name) // The removal has succeeded anyway.
-		warnings = append(inherited, warnings...)
+		warnings = append(warnings, inherited...)
 		message = "Removed the account " + name
+	}
+	if request.DryRun {
+		message = "Nothing was changed"
 	}
 	return confirm(h, r, "people", withWarnings(message, warnings), ops.ChangedAccount{Name: name, Warnings: warnings}), nil
 }
 
+func (h *Handler) explainRemovalError(err error) error {
+	if unknown, ok := errors.AsType[*people.UnknownUserError](err); ok {
+		return route.InField("name", route.NotFound(sentence(unknown)))
+	}
+	if errors.Is(err, people.ErrUnfinished) {
+		h.opt.Logger.Error("cannot finish the removal of a user", "error", err)
+		return route.NewProblem(http.StatusServiceUnavailable, sentence(people.ErrUnfinished)+" "+route.StorageMessage(err))
+	}
+	return explainAccountError(err)
+}
+
 // checkRemoval is checkAccountChange for a removal, which can also name a user of an issuer.
-func (h *Handler) checkRemoval(r *route.Request, name string) error {
-	if len(h.opt.Issuers) == 0 || !strings.Contains(name, ":") {
+func (h *Handler) checkRemoval(r *route.Request, request ops.RemoveUserRequest) error {
+	name := request.Name
+	hasColon := strings.Contains(name, ":")
+	if len(h.opt.Issuers) == 0 || (!hasColon && !request.OnlyOfIssuer) {
 		_, err := h.checkAccountChange(r, access.ActionUserRemove, name, nil)
 		return err
 	}
@@ -298,6 +312,9 @@ func (h *Handler) checkRemoval(r *route.Request, name string) error {
 	}
 	if err := h.requireAccountManager(r, access.ActionUserRemove); err != nil {
 		return err
+	}
+	if !hasColon {
+		return route.InField("name", route.BadRequest("Write the name with its issuer, as in %s:%.64s.", h.opt.Issuers[0], name))
 	}
 	if err := h.opt.Issuers.CheckUser(name); err != nil {
 		return route.InField("name", route.BadRequest("This name cannot be used: %s.", err))

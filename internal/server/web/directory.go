@@ -14,7 +14,6 @@ type Directory struct {
 	Groups           []LocalGroup `json:"groups,omitempty"`
 	Rules            []AccessRule `json:"rules,omitempty"`
 	HasAccounts      bool         `json:"has_accounts,omitempty"` // accounts are on
-	HasHomes         bool         `json:"-"`                      // a rule gives users a home
 	Accounts         []Account    `json:"accounts,omitempty"`
 	AssignableGroups []string     `json:"assignable_groups,omitempty"`
 	Unrestricted     bool         `json:"unrestricted,omitempty"` // there is no policy.access, so every user may do everything

@@ -1028,6 +1028,7 @@ paths:
       operationId: removeMember
       summary: Remove a member or a robot from a team
       description: >-
+        The tokens that the member has created for the team's own robots are revoked.
         It requires a lead of the team or an administrator, with a password or a sign-in instead of a token.
       requestBody:
         required: true
@@ -1305,7 +1306,8 @@ paths:
       operationId: removeAccount
       summary: Remove an account, or a user of an issuer
       description: >-
-        The user's sessions, tokens, and direct memberships end.
+        The user's sessions, tokens, and direct memberships end, and so do the robots' tokens that the user has created.
+        If nothing has the name, the status is 404. After the status 503, repeat the request.
         It requires the admin permission, and a password or a sign-in instead of a token.
       requestBody:
         required: true

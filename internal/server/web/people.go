@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
@@ -28,6 +29,8 @@ type People struct {
 	Directory *Directory `json:"-"`
 	Teams     []string   `json:"-"` // the teams that an invitation can name
 	Issuers   []string   `json:"-"`
+	// RobotTokens are those that a removal may revoke.
+	RobotTokens people.RobotTokens `json:"-"`
 }
 
 // Profile returns the profile of a listed user.
@@ -74,6 +77,10 @@ func (h *Handler) people(r *route.Request) (*route.Page, error) {
 	h.noteUnread(&v.Notices, "The owners of tokens", err)
 	for _, name := range ofIssuers {
 		list(&v.IssuerUsers, policy.User{Name: name})
+	}
+	if r.Viewer.MayManageAccounts() && !r.WantsJSON() {
+		v.RobotTokens, err = h.peopleReader().RobotTokens(r.Context(), tokens.IsAnyRobot)
+		h.noteUnread(&v.Notices, "Some tokens", err)
 	}
 	d := h.readDirectory(&v.Notices)
 	h.addAccounts(r, d, &v.Notices)

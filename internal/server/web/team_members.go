@@ -87,3 +87,8 @@ func (h *Handler) withoutSignIn(r *route.Request, members []ops.TeamMember) map[
 func (v *TeamMembers) TokensOf(robot string) []ops.Token {
 	return slices.DeleteFunc(slices.Clone(v.Tokens), func(t ops.Token) bool { return t.For != robot })
 }
+
+// TokensCreatedBy returns the tokens that the removal of a member revokes.
+func (v *TeamMembers) TokensCreatedBy(member string) people.RobotTokens {
+	return people.RobotTokens(v.Tokens).CreatedBy(member)
+}

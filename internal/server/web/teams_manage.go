@@ -1,10 +1,10 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/people"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamhooks"
@@ -144,7 +145,7 @@ func (h *Handler) requireUnused(ctx context.Context, team string) error {
 // ones that can be restored. The keys are the teams' names.
 func (h *Handler) occupiedNamespaces(ctx context.Context, future ...string) (map[string]string, error) {
 	rules := h.accessRules()
-	repositories, err := h.occupiedRepositories(ctx, func(repository string) bool {
+	repositories, err := h.storedRepositories().Occupied(ctx, func(repository string) bool {
 		team, ok := rules.TeamName(repository)
 		return ok && slices.Contains(future, team)
 	})
@@ -156,18 +157,8 @@ func (h *Handler) occupiedNamespaces(ctx context.Context, future ...string) (map
 	return occupied, err
 }
 
-// occupiedRepositories returns the selected repositories that have existing or restorable images.
-// A name can occur several times.
-func (h *Handler) occupiedRepositories(ctx context.Context, isSelected func(repository string) bool) (occupied []string, err error) {
-	repositories, _, err := h.opt.Running.Store.Repositories(ctx, "", math.MaxInt)
-	if err != nil {
-		return nil, err
-	}
-	deleted, err := h.opt.Usage.DeletedIn(ctx, isSelected)
-	for _, image := range deleted {
-		repositories = append(repositories, image.Repository)
-	}
-	return slices.DeleteFunc(repositories, func(repository string) bool { return !isSelected(repository) }), err
+func (h *Handler) storedRepositories() people.Repositories {
+	return people.Repositories{Store: h.opt.Running.Store, DeletedIn: h.opt.Usage.DeletedIn}
 }
 
 func (h *Handler) removeTeam(r *route.Request, request ops.TeamRequest) (*route.Reply[ops.ChangedTeam], error) {
@@ -287,6 +278,13 @@ func (h *Handler) removeMember(r *route.Request, request ops.RemoveMemberRequest
 		return nil, err
 	}
 	name := strings.TrimSpace(request.Member)
+	if request.DryRun {
+		if t.Members[name].Role == "" {
+			return nil, explainTeamError(teams.ErrNotMember)
+		}
+		warnings, err := h.afterLeaving(r.Context(), h.peopleReader(), t, name, request.Leaving)
+		return h.teamChanged(r, t, name, "Nothing was changed", warnings...), err
+	}
 	err = h.opt.Teams.RemoveMember(r.Context(), t, name)
 	if !errors.Is(err, teams.ErrNotMember) {
 		record.For = name
@@ -298,23 +296,63 @@ func (h *Handler) removeMember(r *route.Request, request ops.RemoveMemberRequest
 	if policy.IsRobotOf(t.Name, name) {
 		h.revokeEnded(r, func(owner string) bool { return owner == name })
 	}
-	return h.teamChanged(r, t, name, "Removed "+name+" from the team", h.leftByLead(r.Context(), t, name)...), nil
+	warnings, err := h.afterLeaving(r.Context(), h.peopleOperator(r), t, name, request.Leaving)
+	if err != nil {
+		h.opt.Logger.Error("cannot revoke the tokens that a removed member has created", "team", t.Name, "member", name, "error", err)
+		const text = "%s was removed, but the robots' tokens that this member has created may still work, so revoke them on the Robots tab. %s"
+		return nil, route.NewProblem(http.StatusServiceUnavailable, fmt.Sprintf(text, name, route.StorageMessage(err)))
+	}
+	return h.teamChanged(r, t, name, "Removed "+name+" from the team", warnings...), nil
 }
 
-// leftByLead describes the retention rules, webhooks, and robots' tokens that a former lead has
-// created, and warns if the team has no other lead.
+// afterLeaving revokes the tokens that a removed member has created for the team's own robots, and
+// returns the warnings of the removal. The member may have been demoted since creating them.
+func (h *Handler) afterLeaving(ctx context.Context, o people.Operator, t *teams.Team, member string, request ops.Leaving) (warnings []string, err error) {
+	isGroup := strings.HasPrefix(member, "group:")
+	if isGroup || tokens.IsAnyRobot(member) {
+		return h.leftByLead(ctx, t, member), nil
+	}
+	robots, unread := o.RobotTokens(ctx, isOwnRobot(t))
+	warnings, err = o.RevokeCreated(ctx, robots, member, request)
+	if !request.KeepTokens {
+		err = cmp.Or(err, unread)
+	}
+	if t.Members[member].Role == policy.Lead {
+		warnings = slices.Concat(warnings, h.settingsOfLead(ctx, t, member), robots.OfUnknownCreators())
+	}
+	return warnings, err
+}
+
+func isOwnRobot(t *teams.Team) func(name string) bool {
+	return func(name string) bool { return policy.IsRobotOf(t.Name, name) && t.Members[name].Role != "" }
+}
+
+// leftByLead is settingsOfLead with the robots' tokens, for a change that revokes none of them.
 func (h *Handler) leftByLead(ctx context.Context, t *teams.Team, member string) []string {
 	if t.Members[member].Role != policy.Lead {
 		return nil
 	}
-	isCreator := func(user string) bool {
-		// Only an issuer knows the members of its user groups, so each of its users may be one.
+	warnings := h.settingsOfLead(ctx, t, member)
+	robots, err := h.peopleReader().RobotTokens(ctx, isOwnRobot(t))
+	if err != nil {
+		warnings = append(warnings, "some tokens could not be read, so check who has created those of robots")
+	}
+	return append(warnings, robots.Kept(mayBe(member))...)
+}
+
+// settingsOfLead describes the retention rules and webhooks that a former lead has created, and
+// warns if the team has no other lead.
+func (h *Handler) settingsOfLead(ctx context.Context, t *teams.Team, member string) []string {
+	rules := teamretention.LeftBehind(ctx, h.opt.Teams.Records(), []*teams.Team{t}, mayBe(member))
+	hooks := teamhooks.LeftBehind(ctx, h.opt.Teams.Records(), []*teams.Team{t}, mayBe(member))
+	return slices.Concat(h.peopleReader().LastLead(ctx, t.Team, member), rules, hooks)
+}
+
+// mayBe returns a test for the users whom a member can stand for. Only an issuer knows the members
+// of its user groups, so each of its users may be one.
+func mayBe(member string) func(user string) bool {
+	return func(user string) bool {
 		issuer, _, hasIssuer := strings.Cut(user, ":")
 		return user == member || (hasIssuer && strings.HasPrefix(member, "group:"+issuer+":"))
 	}
-	rules := teamretention.LeftBehind(ctx, h.opt.Teams.Records(), []*teams.Team{t}, isCreator)
-	hooks := teamhooks.LeftBehind(ctx, h.opt.Teams.Records(), []*teams.Team{t}, isCreator)
-	isRobot := func(owner string) bool { return policy.IsRobotOf(t.Name, owner) && t.Members[owner].Role != "" }
-	secrets := h.peopleReader().LeftTokens(ctx, isCreator, isRobot)
-	return slices.Concat(h.peopleReader().LastLead(ctx, t.Team, member), rules, hooks, secrets)
 }

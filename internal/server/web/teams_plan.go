@@ -59,13 +59,13 @@ func (h *Handler) planTeams(r *route.Request, request ops.PlanTeamsRequest) (pla
 			plan.Omitted = append(plan.Omitted, t.Name)
 		}
 	}
-	plan.Warnings, err = h.predictWarnings(r.Context(), current, plan.Changes)
+	plan.Warnings, err = h.predictWarnings(r.Context(), current, plan.Changes, request.KeepTokens)
 	return plan, err
 }
 
 // predictWarnings returns the warnings that the changes will cause, by making them in copies of the
 // teams.
-func (h *Handler) predictWarnings(ctx context.Context, current *teams.Snapshot, changes []ops.TeamChange) (warnings []string, _ error) {
+func (h *Handler) predictWarnings(ctx context.Context, current *teams.Snapshot, changes []ops.TeamChange, keepTokens bool) (warnings []string, _ error) {
 	local, err := h.localUsers(ctx)
 	if err != nil {
 		return nil, err
@@ -79,7 +79,11 @@ func (h *Handler) predictWarnings(ctx context.Context, current *teams.Snapshot, 
 		switch change.Action {
 		case ops.TeamCreated:
 		case ops.MemberRemoved:
-			warnings = append(warnings, h.leftByLead(ctx, t, change.Member)...)
+			predicted, err := h.afterLeaving(ctx, h.peopleReader(), t, change.Member, ops.Leaving{KeepTokens: keepTokens, DryRun: true})
+			if err != nil {
+				predicted = append(predicted, "some tokens could not be read, so check who has created those of robots")
+			}
+			warnings = append(warnings, predicted...)
 			delete(t.Members, change.Member)
 		default:
 			warnings = append(warnings, h.roleWarnings(ctx, t, change.Member, change.Role)...)

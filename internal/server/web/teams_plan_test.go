@@ -90,7 +90,7 @@ func (s planSite) roster() roster {
 // change makes changes, after each of which every role must be an earlier one or a wanted one.
 func (s planSite) change(changes []ops.TeamChange, before, wanted roster) (warnings []string) {
 	for _, change := range changes {
-		changed, err := s.client.ChangeTeam(s.t.Context(), change)
+		changed, err := s.client.ChangeTeam(s.t.Context(), change, ops.Leaving{})
 		require.NoError(s.t, err, change)
 		warnings = append(warnings, changed.Warnings...)
 		now := s.roster()

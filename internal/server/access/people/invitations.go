@@ -35,12 +35,17 @@ func (o Operator) Accept(ctx context.Context, code, password string) (name strin
 	return o.Accounts.Accept(ctx, code, password)
 }
 
-// endInvitations returns a warning for each account whose invitation it has ended.
-func (o Operator) endInvitations(ctx context.Context, author string) (warnings []string, err error) {
-	if !o.Rules.Access.HasAccounts() {
+// endInvitations returns a warning for each account whose invitation it has ended. For a local
+// author, it only logs a failure, because the invitations of a missing user are refused anyway.
+func (o Operator) endInvitations(ctx context.Context, author leaver) (warnings []string, err error) {
+	if author.DryRun || !o.Rules.Access.HasAccounts() {
 		return nil, nil
 	}
-	names, err := o.Accounts.EndInvitationsBy(ctx, author)
+	names, err := o.Accounts.EndInvitationsBy(ctx, author.Name)
+	if err != nil && !o.Issuers.HasUser(author.Name) {
+		o.Logger.Warn("cannot end the invitations of a removed user", "user", author.Name, "error", err)
+		err = nil
+	}
 	for _, name := range names {
 		warnings = append(warnings, fmt.Sprintf("the invitation of %s has ended too, so reset that account for a new link", name))
 	}

@@ -1,13 +1,16 @@
 package people
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/dustin/go-humanize/english"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -15,75 +18,145 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 )
 
+// UnknownUserError means that nothing has the name of a removal. Hints name other spellings.
+type UnknownUserError struct {
+	Name  string
+	Hints []string
+}
+
+func (e *UnknownUserError) Error() string {
+	text := fmt.Sprintf(`there is no user %q with a password, sign-in, token, or membership; see "user list" for the spelling`, e.Name)
+	return strings.Join(append([]string{text}, e.Hints...), "; ")
+}
+
+// ErrUnfinished means that a removed user may have kept some access.
+var ErrUnfinished = errors.New("the user may still have a session, a token, or a role in a team, so repeat the removal")
+
 // RemoveUser removes an account or a user of an issuer, and ends the user's sessions, tokens,
-// invitations, and memberships. The warnings describe what the user leaves behind. It fails with
-// accounts.ErrUnknown for any other name, and also works while accounts or teams are damaged.
-func (o Operator) RemoveUser(ctx context.Context, name string) (warnings []string, err error) {
-	if o.Issuers.HasUser(name) {
-		return o.removeIssuerUser(ctx, name)
+// invitations, and memberships, and the robots' tokens that the user has created. The warnings
+// describe those tokens, and what the user leaves behind. It also works while accounts or teams are
+// damaged.
+//
+// It locks any name out, so that a repetition finishes an interrupted removal, and then fails with
+// an *UnknownUserError if nothing had that name. For a user of the password file, it fails with
+// accounts.ErrUnknown, and changes nothing.
+func (o Operator) RemoveUser(ctx context.Context, request ops.RemoveUserRequest) (warnings []string, err error) {
+	warnings, err = o.removeUser(ctx, request)
+	if !request.DryRun {
+		o.Audit(access.Record{Action: access.ActionUserRemove, For: request.Name}.WithOutcome(err))
 	}
-	err = o.removeAccount(ctx, name)
-	o.Audit(access.Record{Action: access.ActionUserRemove, For: name}.WithOutcome(err))
+	return warnings, err
+}
+
+func (o Operator) removeUser(ctx context.Context, request ops.RemoveUserRequest) (warnings []string, err error) {
+	if o.Issuers.HasUser(request.Name) {
+		return o.removeIssuerUser(ctx, request)
+	}
+	hadAccount, err := o.removeAccount(ctx, request)
 	if err != nil {
 		return nil, err
 	}
-	if inFile, _ := o.FileUsers(); slices.Contains(inFile, name) {
-		warnings = []string{`the password file also has a user with this name, whom "user rm" removes on the server`}
-	} else {
-		warnings = o.leaveTeams(ctx, name)
+	inFile, err := o.FileUsers()
+	switch isInFile := slices.Contains(inFile, request.Name); {
+	case isInFile && hadAccount:
+		return []string{`the password file also has a user with this name, whom "user rm" removes on the server`}, nil
+	case isInFile:
+		return nil, accounts.ErrUnknown
+	case err != nil && !hadAccount:
+		return nil, err
 	}
-	return append(warnings, o.afterLocalRemoval(ctx, name)...), nil
+	return o.endAccess(ctx, leaver{RemoveUserRequest: request, hadAccount: hadAccount})
 }
 
 // FinishRemoval is RemoveUser for a user who has just been removed from the password file. It also
-// removes an account that the user has hidden. Failures are warnings, because the user's password
-// no longer works.
-func (o Operator) FinishRemoval(ctx context.Context, name string) (warnings []string) {
-	if err := o.removeAccount(ctx, name); err != nil && !errors.Is(err, accounts.ErrUnknown) {
-		warnings = append(warnings, "cannot check for an account with the same name: "+err.Error())
+// removes an account that the user has hidden.
+func (o Operator) FinishRemoval(ctx context.Context, request ops.RemoveUserRequest) (warnings []string, err error) {
+	_, accountErr := o.removeAccount(ctx, request)
+	warnings, err = o.endAccess(ctx, leaver{RemoveUserRequest: request, hadLogin: true})
+	if err == nil && accountErr != nil {
+		err = fmt.Errorf("%w: %w", ErrUnfinished, accountErr)
 	}
-	return slices.Concat(warnings, o.leaveTeams(ctx, name), o.afterLocalRemoval(ctx, name))
+	return warnings, err
 }
 
-func (o Operator) removeAccount(ctx context.Context, name string) error {
+func (o Operator) removeAccount(ctx context.Context, request ops.RemoveUserRequest) (existed bool, err error) {
 	if !o.Rules.Access.HasAccounts() {
-		return accounts.ErrUnknown
+		return false, nil
 	}
-	if err := o.Accounts.Remove(ctx, name); err != nil {
-		return err
+	if request.DryRun {
+		current, err := o.Accounts.Read(ctx)
+		return err == nil && current.Find(request.Name) != nil, err
 	}
-	o.Tokens.RevokeOfAccount(ctx, name)
-	return nil
+	err = o.Accounts.Remove(ctx, request.Name)
+	if errors.Is(err, accounts.ErrUnknown) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	o.Tokens.RevokeOfAccount(ctx, request.Name)
+	return true, nil
 }
 
-func (o Operator) removeIssuerUser(ctx context.Context, name string) (warnings []string, err error) {
-	warnings = o.misspelledLeaver(ctx, name)
-	warnings = append(warnings, o.lastLeadOfAny(ctx, name)...)
-	// A remaining membership is a failure, because it would apply again at the next sign-in.
-	lockOutErr := o.Tokens.LockOut(ctx, name)
-	memberships, membershipsErr := o.endMemberships(ctx, name)
-	invitations, invitationsErr := o.endInvitations(ctx, name)
-	err = errors.Join(lockOutErr, membershipsErr, invitationsErr)
-	o.Audit(access.Record{Action: access.ActionUserRemove, For: name}.WithOutcome(err))
-	if err != nil {
-		return nil, err
+func (o Operator) removeIssuerUser(ctx context.Context, request ops.RemoveUserRequest) (warnings []string, err error) {
+	hints := o.misspelledLeaver(ctx, request.Name)
+	warnings, err = o.endAccess(ctx, leaver{RemoveUserRequest: request, hadLogin: o.Tokens.HasSignedIn(ctx, request.Name)})
+	if unknown, ok := errors.AsType[*UnknownUserError](err); ok {
+		unknown.Hints = slices.DeleteFunc(hints, func(hint string) bool { return hint == checkSpelling })
 	}
-	warnings = append(warnings, "the user's groups and the rules of the configuration apply again at the next sign-in, so the issuer must refuse the user too")
-	return slices.Concat(warnings, memberships, invitations, o.leftBehind(ctx, name)), nil
+	if err != nil {
+		return warnings, err
+	}
+	const again = "the user's groups and the rules of the configuration apply again at the next sign-in, so the issuer must refuse the user too"
+	return slices.Concat(hints, []string{again}, warnings), nil
 }
 
-func (o Operator) leaveTeams(ctx context.Context, name string) (warnings []string) {
-	warnings = o.lastLeadOfAny(ctx, name)
-	memberships, err := o.endMemberships(ctx, name)
-	if err != nil {
-		o.Logger.Warn("cannot end the memberships of a removed user", "user", name, "error", err)
-		return []string{fmt.Sprintf(`teams may still list %s; "team rm-member" ends that`, name)}
+// leaver is a user whose password, if there was one, is gone.
+type leaver struct {
+	ops.RemoveUserRequest
+	hadAccount bool // The removal of an account has already ended its sessions and tokens.
+	hadLogin   bool // a line in the password file, or a sign-in
+}
+
+// endAccess takes every step, even after a failure, because each one closes another way in.
+func (o Operator) endAccess(ctx context.Context, l leaver) (warnings []string, _ error) {
+	robots, robotsErr := o.RobotTokens(ctx, tokens.IsAnyRobot)
+	owners, _ := o.Tokens.Owners(ctx) // RobotTokens has read the same list.
+	lastLead := o.lastLeadOfAny(ctx, l.Name)
+
+	var lockOutErr error
+	if !l.DryRun && !l.hadAccount {
+		lockOutErr = o.Tokens.LockOut(ctx, l.Name)
 	}
-	return append(warnings, memberships...)
+	memberships, membershipsErr := o.endMemberships(ctx, l)
+	invitations, invitationsErr := o.endInvitations(ctx, l)
+	revoked, revokeErr := o.RevokeCreated(ctx, robots, l.Name, l.Leaving)
+	warnings = slices.Concat(revoked, lastLead, memberships, invitations)
+
+	hadName := l.hadAccount || l.hadLogin || slices.Contains(owners, l.Name) || len(memberships)+len(robots.CreatedBy(l.Name)) > 0
+	var recordErr error
+	if hadName && !l.DryRun && !l.hadAccount && !o.Issuers.HasUser(l.Name) {
+		recordErr = o.Tokens.RecordRemoval(ctx, l.Name)
+	}
+	if l.KeepTokens {
+		robotsErr = nil // Only their list is incomplete.
+	}
+	if err := cmp.Or(lockOutErr, membershipsErr, invitationsErr, revokeErr, robotsErr, recordErr); err != nil {
+		return warnings, fmt.Errorf("%w: %w", ErrUnfinished, err)
+	}
+	if !hadName {
+		return nil, &UnknownUserError{Name: l.Name}
+	}
+	isLeaver := func(creator string) bool { return creator == l.Name }
+	return slices.Concat(warnings, o.leftSettings(ctx, isLeaver), robots.OfUnknownCreators()), nil
 }
 
 // endMemberships audits each membership with its team, so that the team's activity shows it.
-func (o Operator) endMemberships(ctx context.Context, name string) (warnings []string, _ error) {
+func (o Operator) endMemberships(ctx context.Context, l leaver) (warnings []string, _ error) {
+	name := l.Name
+	if l.DryRun {
+		return o.previewMemberships(ctx, name)
+	}
 	left, err := o.Tokens.Teams().RemoveUser(ctx, name)
 	for _, team := range left {
 		o.Audit(access.Record{Action: access.ActionTeamRemoveMember, Team: team, For: name})
@@ -95,20 +168,17 @@ func (o Operator) endMemberships(ctx context.Context, name string) (warnings []s
 	return warnings, err
 }
 
-// leftBehind describes the secrets that a removed user may have kept, and the user's rules.
-func (o Operator) leftBehind(ctx context.Context, name string) []string {
-	isLeaver := func(creator string) bool { return creator == name }
-	return slices.Concat(o.LeftTokens(ctx, isLeaver, tokens.IsAnyRobot), o.leftSettings(ctx, isLeaver))
-}
-
-// afterLocalRemoval ends the invitations of a local user, and adds leftBehind. It only logs a
-// failure, because an invitation is refused anyway once its local author is missing.
-func (o Operator) afterLocalRemoval(ctx context.Context, name string) []string {
-	warnings, err := o.endInvitations(ctx, name)
+func (o Operator) previewMemberships(ctx context.Context, name string) (warnings []string, _ error) {
+	current, err := o.Tokens.Teams().Read(ctx)
 	if err != nil {
-		o.Logger.Warn("cannot end the invitations of a removed user", "user", name, "error", err)
+		return nil, err
 	}
-	return append(warnings, o.leftBehind(ctx, name)...)
+	for _, t := range current.All() {
+		if role := t.Members[name].Role; role != "" {
+			warnings = append(warnings, fmt.Sprintf("%s would lose the role %s in the team %s", name, role, t.Name))
+		}
+	}
+	return warnings, nil
 }
 
 // leftSettings describes the retention rules and the webhooks that a leaver has given to teams.
@@ -125,30 +195,4 @@ func (o Operator) leftSettings(ctx context.Context, isLeaver func(name string) b
 		warnings = teamretention.LeftBehind(ctx, records, current.All(), isLeaver)
 	}
 	return append(warnings, teamhooks.LeftBehind(ctx, records, current.All(), isLeaver)...)
-}
-
-// LeftTokens describes the valid tokens of robots whose secrets a leaver has seen. They are not
-// revoked, because CI would stop.
-func (o Operator) LeftTokens(ctx context.Context, isCreator, isRobot func(name string) bool) (warnings []string) {
-	list, err := o.Tokens.ListOf(ctx, isRobot)
-	if err != nil {
-		warnings = append(warnings, "some tokens could not be read, so check who has created those of robots")
-	}
-	type origin struct{ robot, creator string }
-	var origins []origin
-	ids := make(map[origin][]string)
-	for _, t := range list {
-		if !isCreator(t.By) || t.Ended {
-			continue
-		}
-		from := origin{t.For.Name, t.By}
-		if ids[from] == nil {
-			origins = append(origins, from)
-		}
-		ids[from] = append(ids[from], t.ID)
-	}
-	for _, from := range origins {
-		warnings = append(warnings, tokens.LeftBehind(ids[from], from.robot, from.creator))
-	}
-	return warnings
 }

@@ -21,6 +21,8 @@ func (o Operator) MisspelledMember(ctx context.Context, name string) (warnings [
 	return warnings
 }
 
+const checkSpelling = "no sign-in or token has this name, so check its spelling"
+
 // misspelledLeaver returns the warnings that keep a mistyped name from looking like a successful
 // removal.
 func (o Operator) misspelledLeaver(ctx context.Context, name string) (warnings []string) {
@@ -30,7 +32,7 @@ func (o Operator) misspelledLeaver(ctx context.Context, name string) (warnings [
 		warnings = append(warnings, fmt.Sprintf(text, other, strings.ReplaceAll(other, "'", `'\''`)))
 	}
 	if isUnknown && len(others) == 0 {
-		return []string{"no sign-in or token has this name, so check its spelling"}
+		return []string{checkSpelling}
 	}
 	return warnings
 }

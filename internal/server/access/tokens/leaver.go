@@ -1,6 +1,7 @@
 package tokens
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -14,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// LockOut ends all sessions of a user of an issuer, and revokes the user's tokens. It also works on
-// a full disk. If the list of tokens is damaged, it revokes those that it finds, and then fails.
+// LockOut ends all sessions of a user, and revokes the user's tokens. It also works on a full
+// disk. If the list of tokens is damaged, it revokes those that it finds, and then fails.
 func (s *Store) LockOut(ctx context.Context, user string) error {
 	ctx, cancel := s.records.Detach(kv.UseReserve(ctx))
 	defer cancel()
@@ -68,6 +69,36 @@ func (s *Store) isLockedOut(ctx context.Context, session access.Session) (bool, 
 	}
 	e, found := revoked.Get(id)
 	return found && session.Expires.Unix() <= int64(e.Size), nil
+}
+
+// RecordRemoval records permanently that a user of the password file has been removed. It does so
+// as the revocation of a token that does not exist, which every backup and version carries along.
+func (s *Store) RecordRemoval(ctx context.Context, user string) error {
+	ctx, cancel := s.records.Detach(kv.UseReserve(ctx))
+	defer cancel()
+	return s.appendRevocation(ctx, removalID(user), 0, []byte(localRevocation))
+}
+
+func removalID(user string) string {
+	id, _ := hashOf("removal of " + user)
+	return id
+}
+
+// WasRemoved reports whether an account or a user of the password file with a name has ever been
+// removed.
+func (s *Store) WasRemoved(ctx context.Context, user string) (bool, error) {
+	revoked, err := s.records.SalvageList(ctx, revokedList)
+	if err != nil {
+		return false, err
+	}
+	ofAccount := kinds.AccountRemoved.Of(user)
+	for e := range revoked.All() {
+		isPermanent := e.Size == 0 // LockOut also stores names that nobody has had.
+		if isPermanent && bytes.Equal(e.Value, ofAccount) {
+			return true, nil
+		}
+	}
+	return revoked.Has(removalID(user)), nil
 }
 
 // HasSignedIn reports whether a sign-in of an issuer's user can be read.

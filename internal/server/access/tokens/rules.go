@@ -3,7 +3,6 @@ package tokens
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -100,12 +99,4 @@ func orAll(patterns []string) []string {
 		return []string{"**"}
 	}
 	return patterns
-}
-
-// LeftBehind returns the warning about a robot's tokens whose creator has lost access.
-func LeftBehind(ids []string, robot, creator string) string {
-	if len(ids) == 1 {
-		return fmt.Sprintf("the token %s of %s, which %s has created, works until you revoke it", ids[0], robot, creator)
-	}
-	return fmt.Sprintf("%d tokens of %s, which %s has created, work until you revoke them: %s", len(ids), robot, creator, strings.Join(ids, ", "))
 }
