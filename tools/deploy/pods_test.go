@@ -54,7 +54,7 @@ func TestOpenShiftChoosesTheSELinuxLevel(t *testing.T) {
 	}
 	openShift := chartutil.DefaultCapabilities.Copy()
 	openShift.APIVersions = slices.Concat(openShift.APIVersions, []string{"security.openshift.io/v1"})
-	values, err := chartutil.ToRenderValues(chart, map[string]any{"url": "https://a"}, chartutil.ReleaseOptions{Name: "images", Namespace: "registry"}, openShift)
+	values, err := chartutil.ToRenderValues(chart, map[string]any{"url": "https://a", "generateSecrets": true}, chartutil.ReleaseOptions{Name: "images", Namespace: "registry"}, openShift)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -169,7 +169,7 @@ func with(t *testing.T, values, path string) string {
 func TestEveryValueHasItsEffect(t *testing.T) {
 	// secretHooks acts only on a new installation, which TestRollbackKeepsSecrets imitates.
 	// parallelPods is implied in most modes, and has its own test.
-	testedElsewhere := []string{"secretHooks", "parallelPods"}
+	testedElsewhere := []string{"generateSecrets", "secretHooks", "parallelPods"}
 	paths := slices.DeleteFunc(schemaPaths(t), func(path string) bool { return slices.Contains(testedElsewhere, path) })
 	if tested := slices.Sorted(maps.Keys(changes)); !slices.Equal(paths, tested) {
 		t.Fatalf("the schema has the values\n%v\nbut the test changes\n%v", paths, tested)
