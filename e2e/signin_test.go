@@ -43,7 +43,7 @@ func TestExampleKeycloak(t *testing.T) {
 	require.Regexp(t, `^ellreg_[A-Z2-7]{33}$`, password)
 	must(t, nil, "skopeo", "inspect", "--tls-verify=false", "--creds", "ann:"+password, reference)
 	_, err := command(t, nil, "skopeo", "copy", "--dest-tls-verify=false", "--dest-creds", "ann:"+password, "docker-archive:"+image, reference)
-	require.Error(t, err, "she may pull, as the group company:staff, and not push")
+	require.Error(t, err, "she may pull, as the group company:/staff, and not push")
 	_, err = command(t, nil, "skopeo", "inspect", "--tls-verify=false", "--creds", "ann:anns-secret", reference)
 	require.Error(t, err, "the registry never sees the password of the provider")
 }

@@ -103,7 +103,7 @@ func TestTeamApplyPreviewsHideNothing(t *testing.T) {
 	require.Contains(t, preview.Out, "the file omits 1 team: bank")
 	require.Contains(t, preview.ErrOut, "has no lead left")
 	require.Contains(t, preview.ErrOut, "robot:ci@shop")
-	require.Equal(t, preview.ErrOut, s.byURL(0, apply).ErrOut)
+	require.Equal(t, strings.Replace(preview.ErrOut, "would revoke", "revoked", 1), s.byURL(0, apply).ErrOut)
 
 	require.Contains(t, s.byURL(0, apply+" --check").Out, "the file omits 1 team: bank")
 	for _, flags := range []string{" --check", " --dry-run", ""} {

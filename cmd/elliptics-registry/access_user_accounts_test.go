@@ -355,7 +355,8 @@ func TestInvitationsEndWithTheirAuthor(t *testing.T) {
 
 	removal := string(s.manage(http.StatusOK, "remove", `{"name": "omar"}`))
 	require.Contains(t, removal, "the invitation of newcomer has ended")
-	s.accept(http.StatusOK, s.invite("omar")) // The next holder of the name revives nothing.
+	successor := registrytest.Decode[ops.Invitation](t, s.manage(http.StatusCreated, "invite", `{"name": "omar", "adopt": true}`))
+	s.accept(http.StatusOK, successor.URL) // The next holder of the name revives nothing.
 	s.accept(http.StatusForbidden, open)
 	s.accept(http.StatusOK, ofRoot)
 	s.login("joined", firstPassword).Expect(http.StatusOK, "GET", "/v2/", nil)

@@ -94,7 +94,7 @@ func TestNewFileFromInitOpensNothing(t *testing.T) {
 	old.Run(0, "export "+export)
 	old.Stop()
 
-	env := append(bucketVariables(fake.Options.Endpoint), "REGISTRY_BUCKET_ASKOWNER=false")
+	env := bucketVariables(fake.Options.Endpoint)
 	initialize := func(flags ...string) (file, data string) {
 		settings, _ := clitest.Initialize(t, append(flags, "localhost", "--tls", "proxy")...)
 		return settings.File, settings.Storage.Embedded

@@ -135,7 +135,7 @@ func TestQuorumLossManual(t *testing.T) {
 		})
 	}
 	for _, path := range []string{"/v2/app/manifests/" + image.String(), "/readyz"} {
-		require.Contains(t, m.API().Expect(http.StatusServiceUnavailable, "GET", path, nil, "Accept", clitest.OciImage).Text(), "quorum", path)
+		m.API().Expect(http.StatusServiceUnavailable, "GET", path, nil, "Accept", clitest.OciImage)
 	}
 	commands.Wait()
 

@@ -76,7 +76,7 @@ type provider struct {
 }
 
 func (p *provider) SetUserinfoFromToken(ctx context.Context, info *oidc.UserInfo, tokenID, subject, origin string) error {
-	info.AppendClaims("groups", []string{"staff"})
+	info.AppendClaims("groups", []string{"/staff"})
 	return p.Storage.SetUserinfoFromToken(ctx, info, tokenID, subject, origin)
 }
 
