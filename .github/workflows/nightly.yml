@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [macos, fuzz, clocks, cross, arm64, compose, vulncheck, kubernetes, current-clients, soak-race, soak-models, soak-faults]
+        step: [macos, fuzz, clocks, cross, arm64, compose, vulncheck, kubernetes, current-clients, single-sign-on, soak-race, soak-models, soak-faults]
     uses: ./.github/workflows/step.yml
     with:
       step: ${{ matrix.step }}
