@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
@@ -111,4 +112,34 @@ func TestImportedLoginOfEarlierVersion(t *testing.T) {
 	identity, err := tokens.New(store.DB().Records(), tokens.Options{Now: func() time.Time { return want.Archived }}).Login(t.Context(), "", user.Token)
 	require.NoError(t, err)
 	require.Equal(t, user.Name, identity.Name)
+}
+
+// storeSignIn is the token of a first sign-in. A second sign-in has changed its owner's groups.
+type storeSignIn struct {
+	Token, Gained, Lost string
+	Groups              int
+}
+
+// The tokens of an earlier version have the groups of the last sign-in, also if those are stored
+// compressed, and the trail shows the change.
+func TestSignInsOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "1764a646-signins")
+	store, closeStore := openArchivedStore(t, dir)
+	archived := tokens.New(store.DB().Records(), tokens.Options{ReadOnly: true, Now: func() time.Time { return want.Archived }})
+	require.Len(t, want.SignIns, 2)
+	for _, signIn := range want.SignIns {
+		identity, err := archived.Login(t.Context(), "", signIn.Token)
+		require.NoError(t, err)
+		require.Len(t, identity.Groups, signIn.Groups)
+		require.Contains(t, identity.Groups, signIn.Gained)
+		require.NotContains(t, identity.Groups, signIn.Lost)
+	}
+	closeStore()
+
+	address, stop := serveStore(t, dir)
+	defer stop()
+	require.Len(t, want.Trail, 3)
+	requireTrail(t, address, want)
 }

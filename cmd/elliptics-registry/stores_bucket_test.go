@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
@@ -119,6 +120,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 		{"d3e2b8b0", ".", true}, {"d3e2b8b0-cluster", "reg1", false},
 		{"d54f2d3a", ".", false}, {"d54f2d3a-cluster", "reg1", true},
 		{"04080636", ".", true}, {"04080636-cluster", "reg1", false},
+		{"1764a646", ".", false}, {"1764a646-cluster", "reg1", true},
 	} {
 		t.Run(c.archive, func(t *testing.T) {
 			t.Parallel()
@@ -168,6 +170,18 @@ func TestBucketWithoutAccountsOfEarlierVersion(t *testing.T) {
 	address, stop := serveStore(t, dir)
 	defer stop()
 	requireAnswers(t, address, want.Answers)
+}
+
+// The settings that an earlier version has saved in its bucket show its rules, and refuse a recovery
+// with another setup.
+func TestSavedSettingsOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	archive, _ := storeOf(t, "1764a646")
+	dir := replacementOf(t, archive, false)
+	require.Contains(t, clitest.InStore(t, dir, "bucket", "policy", archivedBucket), "name: releases")
+	servertest.Edit(t, filepath.Join(dir, "registry.yml"), "setup: fixture", "setup: another")
+	require.Contains(t, clitest.RunIn(t, dir, "restore", archivedBucket, "--claim").ErrOut, otherSetup)
 }
 
 // An older snapshot in such a bucket restores too.

@@ -25,7 +25,7 @@ import (
 func TestGroupOfEarlierVersion(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	for _, commit := range []string{"3e130906", "a5db688d", "ea152088", "b70114d6", "d54f2d3a", "04080636"} {
+	for _, commit := range []string{"3e130906", "a5db688d", "ea152088", "b70114d6", "d54f2d3a", "04080636", "1764a646"} {
 		t.Run(commit, func(t *testing.T) {
 			dir, want := storeOf(t, commit+"-group")
 			startArchivedNodes(t, dir, "node1", "node2")

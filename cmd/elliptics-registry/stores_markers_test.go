@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/datadir"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
@@ -23,9 +24,21 @@ func TestMarkerFileOfEarlierVersion(t *testing.T) {
 	dir, _ := storeOf(t, "d54f2d3a")
 	require.NoError(t, os.Remove(filepath.Join(dir, "data", "habits")))
 	keepOnlyStorage(t, dir, "")
-	awaitRefusedStart(t, dir, "has had logins")
+	awaitStartMessage(t, dir, "has had logins")
 	keepOnlyStorage(t, dir, "auth: {htpasswd: {realm: fixture, path: users}}\n")
-	awaitRefusedStart(t, dir, "has had access rules")
+	awaitStartMessage(t, dir, "has had access rules")
+}
+
+// The checksums that an earlier version has written are accepted, and reveal a change.
+func TestChecksumsOfEarlierVersion(t *testing.T) {
+	t.Parallel()
+	dir, _ := storeOf(t, "1764a646")
+	for _, name := range []string{"logins.json", "protections.json"} {
+		text := filetest.Read(t, filepath.Join(dir, "data", name))
+		require.NoError(t, datadir.Decode([]byte(text), new(any)), name)
+		changed := strings.Replace(text, "{", `{"added": true,`, 1)
+		require.ErrorContains(t, datadir.Decode([]byte(changed), new(any)), "checksum", name)
+	}
 }
 
 // The marker in the records of an earlier version's cluster protects it without either file.
@@ -41,7 +54,7 @@ func TestMarkerRecordOfEarlierVersion(t *testing.T) {
 		require.NoError(t, os.Remove(filepath.Join(dir, "data", name)))
 	}
 	keepOnlyStorage(t, dir, "")
-	awaitRefusedStart(t, dir, "has had logins")
+	awaitStartMessage(t, dir, "has had logins")
 }
 
 // The default marker of --remember that an earlier version has written refuses an emptied disk.
@@ -57,7 +70,7 @@ func TestRememberedDirectoryOfEarlierVersion(t *testing.T) {
 	filetest.Write(t, markerOf(data), strings.Replace(filetest.Read(t, markerOf(want.Remembered)), want.Remembered, data, 1))
 	require.NoError(t, os.RemoveAll(data))
 	keepOnlyStorage(t, dir, "auth: {htpasswd: {realm: fixture, path: users}}\n")
-	awaitRefusedStart(t, dir, "held a store before", "XDG_STATE_HOME="+state)
+	awaitStartMessage(t, dir, "held a store before", "XDG_STATE_HOME="+state)
 }
 
 // keepOnlyStorage replaces the configuration in dir with its storage and the given sections.
@@ -68,8 +81,9 @@ func keepOnlyStorage(t *testing.T, dir, sections string) {
 	filetest.Write(t, file, "version: 0.1\nhttp: {addr: \"127.0.0.1:0\"}\nstorage:\n"+storage+sections)
 }
 
-// awaitRefusedStart runs "serve" in dir until it has printed the reason of a refusal.
-func awaitRefusedStart(t *testing.T, dir, reason string, env ...string) {
+// awaitStartMessage runs "serve" in dir until it has printed a text, such as the reason of a
+// refusal.
+func awaitStartMessage(t *testing.T, dir, text string, env ...string) {
 	t.Helper()
 	output, err := os.Create(filepath.Join(t.TempDir(), "output"))
 	require.NoError(t, err)
@@ -78,7 +92,7 @@ func awaitRefusedStart(t *testing.T, dir, reason string, env ...string) {
 	cmd.Dir = dir
 	cmd.Stderr = output
 	require.NoError(t, cmd.Start())
-	clitest.Await(t, "the refusal "+reason, func() bool { return strings.Contains(filetest.Read(t, output.Name()), reason) })
+	clitest.Await(t, "the message "+text, func() bool { return strings.Contains(filetest.Read(t, output.Name()), text) })
 	_ = cmd.Process.Kill() // It may have exited.
 	_ = cmd.Wait()
 }

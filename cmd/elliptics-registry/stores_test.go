@@ -78,6 +78,8 @@ type storeContents struct {
 	Blocks       *storeBlocks
 	DigestTagged digest.Digest `json:"digest_tagged"`
 	Queued       map[string][]string
+	Unreported   string
+	SignIns      []storeSignIn `json:"sign_ins"`
 }
 
 // followCounts holds the numbers that "follow status" reports for a source.
@@ -214,7 +216,7 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 func TestStoreOfEarlierVersion(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6", "8aadaea9", "d3e2b8b0", "d54f2d3a", "04080636"}
+	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6", "8aadaea9", "d3e2b8b0", "d54f2d3a", "04080636", "1764a646"}
 	newest := commits[len(commits)-2:]
 	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
@@ -255,7 +257,7 @@ func testEarlierVolume(t *testing.T, commit string) {
 
 // forEachArchivedCluster runs a test on the unpacked directory of each archived cluster.
 func forEachArchivedCluster(t *testing.T, test func(t *testing.T, dir string, want storeContents)) {
-	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6", "8aadaea9", "d3e2b8b0", "d54f2d3a", "04080636"} {
+	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6", "8aadaea9", "d3e2b8b0", "d54f2d3a", "04080636", "1764a646"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit+"-cluster")
@@ -464,6 +466,13 @@ func withoutNewFields(value, recorded any) any {
 // tag, keeps its paused tag, and accepts pushes only in the promoted repository.
 func requireFollowing(t *testing.T, dir, follower, source string, want storeContents) {
 	t.Helper()
+	if want.Unreported != "" {
+		store, closeStore := openArchivedStore(t, dir)
+		tag, err := store.DB().ReadTag(t.Context(), "hq/shop/app", want.Unreported)
+		closeStore()
+		require.NoError(t, err)
+		require.True(t, tag.Unreported)
+	}
 	manifest := storeClient(t, source).Do(http.MethodGet, "/v2/shop/app/manifests/copied", nil, "Accept", clitest.OciImage).Content
 	storeClient(t, source).Expect(http.StatusCreated, http.MethodPut, "/v2/shop/app/manifests/new", manifest, "Content-Type", clitest.OciImage)
 	counts := *want.Follow
