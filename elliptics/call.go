@@ -1,6 +1,7 @@
 package elliptics
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,18 +11,21 @@ import (
 
 // call is one request and its reply.
 type call struct {
-	pool       *sync.Pool
-	trans      uint64
-	head       []byte // the request's encoded header and I/O attribute
-	data       [][]byte
-	cost       int64
-	timer      *time.Timer
-	finished   atomic.Bool // the result is final, or the caller has stopped waiting
-	done       chan struct{}
-	lastPacket atomic.Int64 // when the latest reply packet arrived, in Unix nanoseconds
-	packets    []packet
-	bytes      int64 // total size of the reply packets
-	err        error
+	pool     *sync.Pool
+	trans    uint64
+	head     []byte // the request's encoded header and I/O attribute
+	data     [][]byte
+	cost     int64
+	timer    *time.Timer
+	finished atomic.Bool // the result is final, or the caller has stopped waiting
+	done     chan struct{}
+	packets  []packet
+	bytes    int64 // total size of the reply packets
+	err      error
+
+	// conn.mu guards these fields; see progress.go.
+	burst      uint64 // the first transaction number of its burst
+	progressed time.Time
 
 	// These arrays are the initial storage for the slices head and packets, respectively. They are
 	// large enough for nearly every request, which saves two allocations.
@@ -42,9 +46,13 @@ func (c *Client) newCall(h *wire.Header, attr *wire.IOAttr, data [][]byte, cost 
 	p.trans = h.Trans
 	p.data = data
 	p.cost = cost
-	p.lastPacket.Store(time.Now().UnixNano())
 	p.timer.Reset(timeout)
 	return p
+}
+
+// lendsPayload reports whether the request is sent from its caller's memory, instead of a copy.
+func (p *call) lendsPayload() bool {
+	return slices.ContainsFunc(p.data, func(d []byte) bool { return len(d) > copyLimit })
 }
 
 // finish completes a call with the result err, unless the call is already finished. The caller must

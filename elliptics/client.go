@@ -23,7 +23,8 @@ type Config struct {
 	// nodes by asking the listed ones. A dnet_ioserv reports all servers of its cluster, and an
 	// embedded node reports the peers in its configuration.
 	Remotes []string
-	// WaitTimeout bounds the wait for each packet of a reply. Default 5 s.
+	// WaitTimeout is how long a request may make no progress. Progress means that bytes of the
+	// request, of its reply, or of those queued before it are sent or received. Default 5 s.
 	WaitTimeout time.Duration
 	// CheckTimeout is the interval between connection checks and between refreshes of the list of
 	// nodes. Default 20 s. An unreachable node is dialed about every second, or every CheckTimeout

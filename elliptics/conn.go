@@ -28,17 +28,21 @@ type conn struct {
 	br        *bufio.Reader
 	budget    *semaphore.Weighted // limits the bytes of unanswered requests to Config.MaxQueued
 	wake      chan struct{}       // wakes the writer goroutine when requests are queued
-	lastHeard atomic.Int64        // when the latest packet arrived, in Unix nanoseconds
+	lastHeard atomic.Int64        // when the latest bytes arrived, in Unix nanoseconds
+	fullSteps atomic.Int64        // how often the socket has accepted writeStep bytes
 	pinging   atomic.Bool         // a ping is in flight
 
 	mu      sync.Mutex
 	pending map[uint64]*call
 	queue   []*call
-	writing []*call    // the batch that is being sent
-	wrote   *sync.Cond // signaled when a batch has been sent
+	writing bool       // a batch is being sent
+	lenders []*call    // the calls of that batch that lend their payloads
+	wrote   *sync.Cond // signaled when a batch, or a step of it, has been sent
 	err     error      // why the connection closed; nil while it is open
 	waiting int64      // total size (outgoing.cost) of the requests whose callers still wait for a reply
 	silent  bool       // a caller stopped waiting for its reply, and no reply has arrived since
+	burst   period     // the latest requests
+	moved   period     // the latest progress, which not every pending call knows yet
 
 	out batchWriter
 }
@@ -118,9 +122,10 @@ type outgoing struct {
 	data   [][]byte
 }
 
-// send sends a request and waits for the complete reply. It fails when no packet arrives for the
-// duration of timeout, or when ctx ends. Once send has returned, the caller may reuse the slices in
-// data. The returned call has at least one packet and may be released with free.
+// send sends a request and waits for the complete reply. It fails when the request makes no
+// progress for the duration of timeout, or when ctx ends. Once send has returned, the caller may
+// reuse the slices in data. The returned call has at least one packet and may be released with
+// free.
 func (c *conn) send(ctx context.Context, h wire.Header, attr *wire.IOAttr, data [][]byte, timeout time.Duration) (answer *call, err error) {
 	c.sendAll(ctx, []outgoing{{h, attr, data}}, timeout, func(_ int, a *call, e error) { answer, err = a, e })
 	return answer, err
@@ -143,14 +148,9 @@ func (c *conn) sendAll(ctx context.Context, requests []outgoing, timeout time.Du
 		total += r.cost()
 	}
 	total = min(total, limit)
-	if !c.budget.TryAcquire(total) {
-		wctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%w: too many requests wait for this node", wire.ErrTimeout))
-		err := c.budget.Acquire(wctx, total)
-		cancel()
-		if err != nil {
-			failed(context.Cause(wctx))
-			return
-		}
+	if err := c.reserve(ctx, total, timeout); err != nil {
+		failed(err)
+		return
 	}
 	defer c.budget.Release(total)
 	var one [1]*call
@@ -163,6 +163,7 @@ func (c *conn) sendAll(ctx context.Context, requests []outgoing, timeout time.Du
 		}
 		calls = append(calls, c.remote.client.newCall(&r.header, r.attr, r.data, min(r.cost(), limit), timeout))
 	}
+	now := time.Now()
 	c.mu.Lock()
 	isClosed := c.err != nil || c.pending == nil
 	if isClosed {
@@ -175,6 +176,8 @@ func (c *conn) sendAll(ctx context.Context, requests []outgoing, timeout time.Du
 		return
 	}
 	for _, p := range calls {
+		p.burst = c.joinBurst(p.trans, now)
+		p.progressed = now
 		c.pending[p.trans] = p
 	}
 	c.queue = append(c.queue, calls...)
@@ -208,13 +211,13 @@ func (c *conn) await(ctx context.Context, p *call, timeout time.Duration) (*call
 		select {
 		case <-p.done:
 			c.mu.Lock()
-			c.awaitWriter(p) // a server may answer before it has read the entire request
+			c.awaitWriter(p, timeout) // a server may answer before it has read the entire request
 			c.mu.Unlock()
 			return p.result()
 		case <-ctx.Done():
 			return c.abandon(p, context.Cause(ctx))
 		case <-p.timer.C:
-			if left := timeout - time.Since(time.Unix(0, p.lastPacket.Load())); left > 0 {
+			if left := c.timeLeft(p, timeout); left > 0 {
 				p.timer.Reset(left)
 				continue
 			}
@@ -224,9 +227,11 @@ func (c *conn) await(ctx context.Context, p *call, timeout time.Duration) (*call
 	}
 }
 
+// abandonPatience is how long a caller that gives up waits for a socket that accepts nothing.
+const abandonPatience = time.Second
+
 // abandon stops waiting for a call, so that a late reply is discarded. It returns only when the
-// request's payload is no longer being written to the socket. If that takes more than a second, it
-// closes the connection.
+// request's payload is no longer being written to the socket.
 func (c *conn) abandon(p *call, err error) (*call, error) {
 	abandoned := p.finished.CompareAndSwap(false, true)
 	if !abandoned {
@@ -235,7 +240,7 @@ func (c *conn) abandon(p *call, err error) (*call, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !abandoned {
-		c.awaitWriter(p)
+		c.awaitWriter(p, abandonPatience)
 		return p.result()
 	}
 	delete(c.pending, p.trans)
@@ -244,36 +249,36 @@ func (c *conn) abandon(p *call, err error) (*call, error) {
 		c.queue = slices.Delete(c.queue, i, i+1)
 		return nil, err
 	}
-	c.awaitWriter(p)
+	c.awaitWriter(p, abandonPatience)
 	return nil, err
 }
 
-// awaitWriter returns when the request p is no longer being written to the socket, so that the
-// caller may reuse its payload. If that takes more than a second, it closes the connection. Called
-// with c.mu held.
-func (c *conn) awaitWriter(p *call) {
-	if !c.isWriting(p) {
+// awaitWriter returns when the payload of p is no longer being written to the socket, so that the
+// caller may reuse it. It closes the connection if the socket accepts nothing for the duration of
+// patience. Called with c.mu held.
+func (c *conn) awaitWriter(p *call, patience time.Duration) {
+	if !slices.Contains(c.lenders, p) {
 		return
 	}
-	stuck := time.AfterFunc(time.Second, func() { c.close(errors.New("the node does not read its requests")) })
-	for c.isWriting(p) {
+	stuck := time.AfterFunc(patience, func() { c.close(errors.New("the node does not read its requests")) })
+	defer stuck.Stop()
+	for slices.Contains(c.lenders, p) {
 		c.wrote.Wait()
+		stuck.Reset(patience)
 	}
-	stuck.Stop()
 }
-
-func (c *conn) isWriting(p *call) bool { return slices.Contains(c.writing, p) }
 
 // read receives packets until the connection ends.
 func (c *conn) read() error {
 	var head [wire.HeaderSize]byte
 	var attr [wire.IOAttrSize]byte
+	payload := &replyReader{conn: c}
 	for {
 		if _, err := io.ReadFull(c.br, head[:]); err != nil {
 			return err
 		}
-		now := time.Now().UnixNano()
-		c.lastHeard.Store(now)
+		now := time.Now()
+		c.lastHeard.Store(now.UnixNano())
 		var h wire.Header
 		if err := h.Decode(head[:]); err != nil {
 			return err
@@ -291,6 +296,7 @@ func (c *conn) read() error {
 		c.mu.Lock()
 		c.silent = false
 		p := c.pending[h.Trans]
+		payload.begin(p, h.Trans, now)
 		if p != nil && h.Flags&wire.FlagMore == 0 {
 			delete(c.pending, h.Trans)
 		}
@@ -299,7 +305,7 @@ func (c *conn) read() error {
 			p.finish(fmt.Errorf("%w: %d bytes exceed the limit of %d", ErrTooLarge, h.Size, limit))
 		}
 		if p == nil || p.finished.Load() {
-			if _, err := io.CopyN(io.Discard, c.br, int64(h.Size)); err != nil {
+			if _, err := io.CopyN(io.Discard, payload, int64(h.Size)); err != nil {
 				return err
 			}
 			continue
@@ -319,17 +325,16 @@ func (c *conn) read() error {
 		if size > 0 {
 			var err error
 			if size > 1<<maxPooled {
-				pk.body, err = readBody(c.br, size)
+				pk.body, err = readBody(payload, size)
 			} else {
 				pk.body, pk.pooled = getBuffer(size)
-				_, err = io.ReadFull(c.br, pk.body)
+				_, err = io.ReadFull(payload, pk.body)
 			}
 			if err != nil {
 				p.finish(lostError(err))
 				return err
 			}
 		}
-		p.lastPacket.Store(now)
 		p.bytes += int64(h.Size) + packetOverhead
 		if len(p.packets) > 0 && p.bytes > limit {
 			putBuffer(pk.pooled)
@@ -393,8 +398,8 @@ func (c *conn) check() {
 	}
 }
 
-// ping sends a status query in the background. It closes the connection if no packet of any kind
-// arrives within Config.WaitTimeout.
+// ping sends a status query in the background. It closes the connection if the query times out, and
+// nothing at all has arrived meanwhile.
 func (c *conn) ping() {
 	if !c.pinging.CompareAndSwap(false, true) {
 		return
@@ -403,10 +408,8 @@ func (c *conn) ping() {
 	n.spawn(func() {
 		defer c.pinging.Store(false)
 		asked := time.Now()
-		ctx, cancel := context.WithTimeout(n.ctx, n.cfg.WaitTimeout)
-		defer cancel()
 		h := wire.Header{Command: wire.CmdBackendStatus, Flags: wire.FlagNeedAck | wire.FlagDirect}
-		_, err := c.send(ctx, h, nil, [][]byte{wire.QueryNodeStatus.Append(nil)}, 2*n.cfg.WaitTimeout)
+		_, err := c.send(n.ctx, h, nil, [][]byte{wire.QueryNodeStatus.Append(nil)}, n.cfg.WaitTimeout)
 		if err != nil && n.ctx.Err() == nil && c.lastHeard.Load() < asked.UnixNano() {
 			c.close(fmt.Errorf("no response for %v", n.cfg.WaitTimeout))
 		}

@@ -89,10 +89,10 @@
 // with [Session.Open], and write them with [Session.WriteChunked]. [Record.Release] returns the
 // buffer of a [Session.Read] for reuse.
 //
-// Config.WaitTimeout bounds the wait for each packet of a reply, not the whole operation. For
-// example, if three groups all hang, a read waits out the timeout three times. Use the context to
-// bound the whole operation. Config.CheckTimeout determines how soon the client detects a frozen
-// server or a new one.
+// Config.WaitTimeout bounds the time without progress, not the whole operation. A request on a slow
+// link therefore takes as long as it needs, and if three groups all hang, a read waits out the
+// timeout three times. Use the context to bound the whole operation. Config.CheckTimeout determines
+// how soon the client detects a frozen server or a new one.
 //
 // # Differences from the C++ library
 //

@@ -285,7 +285,7 @@ func (st *stream) next() (e Entry, last bool, err error) {
 		}
 		if data > 0 {
 			e.Data = make([]byte, data)
-			if _, err := io.ReadFull(st.conn.br, e.Data); err != nil {
+			if _, err := io.ReadFull(st, e.Data); err != nil {
 				return e, true, streamError(st.ctx, err)
 			}
 		}
@@ -301,8 +301,7 @@ func (st *stream) next() (e Entry, last bool, err error) {
 func (st *stream) header() (h wire.Header, err error) {
 	var head [wire.HeaderSize]byte
 	for {
-		_ = st.conn.nc.SetReadDeadline(time.Now().Add(st.timeout))
-		if _, err := io.ReadFull(st.conn.br, head[:]); err != nil {
+		if _, err := io.ReadFull(st, head[:]); err != nil {
 			return h, err
 		}
 		if err := h.Decode(head[:]); err != nil {
@@ -321,6 +320,12 @@ func (st *stream) header() (h wire.Header, err error) {
 			return h, nil
 		}
 	}
+}
+
+// Read reads the stream, and waits up to the timeout for its next bytes.
+func (st *stream) Read(b []byte) (int, error) {
+	_ = st.conn.nc.SetReadDeadline(time.Now().Add(st.timeout))
+	return st.conn.br.Read(b)
 }
 
 // skip discards the next n bytes of the stream. It fails if n is implausibly large.

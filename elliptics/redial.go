@@ -64,9 +64,11 @@ func (r *remote) dial(ctx context.Context) (net.Conn, error) {
 // still no request. The host of a server that is merely slow answers every dial at once.
 func (c *conn) closeAfterOutage(ctx context.Context) {
 	for {
-		heard := c.lastHeard.Load()
+		heard, sent := c.lastHeard.Load(), c.fullSteps.Load()
 		wasWaiting := c.awaitsReply()
-		staysSilent := func(d time.Duration) bool { return sleep.For(ctx, d) == nil && c.lastHeard.Load() == heard }
+		staysSilent := func(d time.Duration) bool {
+			return sleep.For(ctx, d) == nil && c.lastHeard.Load() == heard && c.fullSteps.Load() == sent
+		}
 		if staysSilent(redialInterval) && wasWaiting && c.remote.awaitHost(ctx) && staysSilent(redialInterval/2) {
 			c.close(errors.New("the host has been unreachable"))
 		}

@@ -342,9 +342,7 @@ func (r *remote) discover() error {
 	if c == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, r.client.cfg.WaitTimeout)
-	defer cancel()
-	body, err := c.roundTrip(ctx, wire.Header{Command: wire.CmdRouteList, Flags: wire.FlagNeedAck | wire.FlagDirect | wire.FlagNoLock}, nil)
+	body, err := c.roundTrip(r.ctx, wire.Header{Command: wire.CmdRouteList, Flags: wire.FlagNeedAck | wire.FlagDirect | wire.FlagNoLock}, nil)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,8 @@ const (
 	copyLimit = 4 << 10
 	// writeBatch bounds the total bytes of the requests that are written to the socket together.
 	writeBatch = 4 << 20
+	// writeStep is how many bytes of a batch are written before their progress is recorded.
+	writeStep = 256 << 10
 	// socketBuffer is the number of bytes that can be written to any socket without blocking, even
 	// if the other end does not read.
 	socketBuffer = 32 << 10
@@ -24,12 +26,9 @@ type batchWriter struct {
 	socket   bool // the connection is an OS socket, which buffers writes
 	scratch  []byte
 	batch    net.Buffers
+	step     net.Buffers // the next part of batch
+	first    uint64      // the transaction number of the batch's first request
 	deadline time.Time
-}
-
-// bufferWriter is implemented by connections that are not sockets but support vectored writes.
-type bufferWriter interface {
-	WriteBuffers(bufs [][]byte) (int64, error)
 }
 
 // write is the writer goroutine: it sends queued requests until the connection closes. Callers send
@@ -37,7 +36,7 @@ type bufferWriter interface {
 func (c *conn) write() {
 	for {
 		c.mu.Lock()
-		if c.err != nil && len(c.writing) == 0 {
+		if c.err != nil && !c.writing {
 			c.queue = nil
 			c.mu.Unlock()
 			return
@@ -69,7 +68,7 @@ func (c *conn) fits() bool { return c.out.socket && !c.silent && c.waiting <= so
 // take moves the oldest queued requests into the next batch, unless a batch is already being
 // written. If it returns true, the caller must call writeTaken. Called with c.mu held.
 func (c *conn) take() bool {
-	if len(c.writing) > 0 || c.err != nil {
+	if c.writing || len(c.queue) == 0 || c.err != nil {
 		return false
 	}
 	n, size := 0, int64(0)
@@ -77,29 +76,38 @@ func (c *conn) take() bool {
 		size += c.queue[n].cost
 		n++
 	}
-	c.writing = append(c.writing, c.queue[:n]...)
+	c.writing = true
+	c.out.gather(c.queue[:n])
+	for _, p := range c.queue[:n] {
+		if p.lendsPayload() {
+			c.lenders = append(c.lenders, p)
+		}
+	}
 	c.queue = slices.Delete(c.queue, 0, n)
-	return n > 0
+	return true
 }
 
 // writeTaken writes the batch that take has prepared, and wakes the writer goroutine if more
 // requests were queued meanwhile.
 func (c *conn) writeTaken() {
-	if err := c.writeCalls(c.writing); err != nil {
+	if err := c.writeSteps(); err != nil {
 		c.close(err)
 	}
+	clear(c.out.batch) // drops the references to payloads
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	clear(c.writing)
-	c.writing = c.writing[:0]
+	clear(c.lenders)
+	c.lenders = c.lenders[:0]
+	c.writing = false
 	c.wrote.Broadcast()
 	if len(c.queue) > 0 || c.err != nil {
 		c.wakeWriter()
 	}
 }
 
-func (c *conn) writeCalls(calls []*call) error {
-	scratch, batch := c.out.scratch[:0], c.out.batch[:0]
+// gather makes the requests the next batch.
+func (w *batchWriter) gather(calls []*call) {
+	scratch, batch := w.scratch[:0], w.batch[:0]
 	need := 0
 	for _, p := range calls {
 		need += len(p.head)
@@ -129,8 +137,46 @@ func (c *conn) writeCalls(calls []*call) error {
 	if mark < len(scratch) {
 		batch = append(batch, scratch[mark:])
 	}
-	c.out.scratch, c.out.batch = scratch, batch
-	defer clear(batch) // drops the references to payloads
+	w.scratch, w.batch = scratch, batch
+	w.first = calls[0].trans
+}
+
+// writeSteps writes the batch, and records its progress.
+func (c *conn) writeSteps() error {
+	for rest := c.out.batch; len(rest) > 0; {
+		var size int
+		rest, size = c.out.nextStep(rest)
+		if err := c.sendStep(); err != nil {
+			return err
+		}
+		if size == writeStep {
+			c.fullSteps.Add(1)
+		}
+		c.mu.Lock()
+		c.advance(c.out.first, time.Now())
+		c.wrote.Broadcast()
+		c.mu.Unlock()
+	}
+	return nil
+}
+
+// nextStep moves up to writeStep bytes from the start of buffers to w.step.
+func (w *batchWriter) nextStep(buffers net.Buffers) (rest net.Buffers, size int) {
+	w.step = w.step[:0]
+	for len(buffers) > 0 && size < writeStep {
+		n := min(len(buffers[0]), writeStep-size)
+		w.step = append(w.step, buffers[0][:n])
+		size += n
+		buffers[0] = buffers[0][n:]
+		if len(buffers[0]) == 0 {
+			buffers = buffers[1:]
+		}
+	}
+	return buffers, size
+}
+
+func (c *conn) sendStep() error {
+	defer clear(c.out.step)
 	// Extend the write deadline only when it gets close. Setting the deadline for each write would
 	// cost as much as a small write itself.
 	timeout := c.remote.client.cfg.WaitTimeout + 10*time.Second
@@ -138,15 +184,11 @@ func (c *conn) writeCalls(calls []*call) error {
 		c.out.deadline = now.Add(timeout + timeout/4)
 		_ = c.nc.SetWriteDeadline(c.out.deadline)
 	}
-	if b, ok := c.nc.(bufferWriter); ok {
-		_, err := b.WriteBuffers(batch)
+	if len(c.out.step) == 1 {
+		_, err := c.nc.Write(c.out.step[0])
 		return err
 	}
-	if len(batch) == 1 {
-		_, err := c.nc.Write(batch[0])
-		return err
-	}
-	out := batch
-	_, err := out.WriteTo(c.nc)
+	step := c.out.step // WriteTo consumes it.
+	_, err := step.WriteTo(c.nc)
 	return err
 }

@@ -69,8 +69,7 @@ func (s *Session) WithChecker(checker Checker) *Session {
 	return s.with(func(c *Session) { c.checker = checker })
 }
 
-// WithTimeout bounds the wait for each packet of a reply; zero or less means the client's
-// WaitTimeout.
+// WithTimeout replaces Config.WaitTimeout for the session's requests; zero or less restores it.
 func (s *Session) WithTimeout(d time.Duration) *Session {
 	if d <= 0 {
 		d = s.client.cfg.WaitTimeout
