@@ -27,6 +27,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/compat"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -147,6 +149,29 @@ func (o *origin) volume() string {
 		require.NoError(o.t, os.Chtimes(path, modified, modified))
 	})
 	return root
+}
+
+// converted returns a site that has just converted the releases from the storage driver's layout.
+func (o *origin) converted(t *testing.T) *origin {
+	c := &origin{fake: s3test.NewServer(t), pushed: o.pushed}
+	c.site = startSite(t, c.bucketSection()+accessRules)
+	records := c.server.Storage().Store()
+	files := driverfs.New(records)
+	var last time.Time
+	o.asDistribution(func(path string, content []byte, modified time.Time) {
+		if !modified.Equal(last) {
+			clocktest.Advance(t, time.Minute)
+			last = modified
+		}
+		require.NoError(t, files.Put(t.Context(), path, content))
+	})
+	machines{c.site}.wait(t, 4, day)
+	converter, err := upgrade.New(records, upgrade.Options{})
+	require.NoError(t, err)
+	report, err := converter.Run(t.Context())
+	require.NoError(t, err)
+	require.Empty(t, report.Problems)
+	return c
 }
 
 func (o *origin) exported() string {
@@ -344,7 +369,8 @@ var otherWays = map[string]way{
 		}
 		return r
 	}},
-	"a recovery": {arrive: func(_ *testing.T, o *origin) *ruled { return withRules(o.recovered()) }},
+	"a conversion": {promise: asDated, arrive: func(t *testing.T, o *origin) *ruled { return withRules(o.converted(t).site) }},
+	"a recovery":   {arrive: func(_ *testing.T, o *origin) *ruled { return withRules(o.recovered()) }},
 	"a volume's takeover": {promise: asDated, arrive: func(t *testing.T, o *origin) *ruled {
 		r := withRules(startSite(t, accessRules))
 		volume := &compat.Volume{Root: o.volume(), Data: t.TempDir()}
@@ -379,6 +405,16 @@ func allWays() map[string]way {
 			require.Contains(t, report.Notes, "newest: a retention rule had deleted c, d; such tags return with their earlier rank, so a rule may delete them again")
 			require.Empty(t, report.Problems)
 			return r
+		}}
+	}
+	// The order must survive each further move of a converted store.
+	for _, name := range []string{"a follower", "an undelete", "a recovery", "a first import from an export", "a first import from a running registry"} {
+		next := ways[name]
+		ways[name+" after a conversion"] = way{promise: next.promise, isFollowed: next.isFollowed, arrive: func(t *testing.T, o *origin) *ruled {
+			c := o.converted(t)
+			o.stop()
+			machines{c.site}.wait(t, 4, day)
+			return next.arrive(t, c)
 		}}
 	}
 	return ways

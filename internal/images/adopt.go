@@ -146,7 +146,8 @@ func (s *Store) AdoptManifest(ctx context.Context, repository string, d digest.D
 }
 
 // AdoptTag sets a tag and its history. states[0] is the tag's current state, and its earlier states
-// follow, newest first. Retention rules measure the tag's age from the time of this call.
+// follow, newest first. Retention rules measure the tag's age from the time of this call, but rank
+// it by states[0].Set; see db.TagChange.Converted.
 //
 // AdoptTag does nothing if the tag has already been changed more recently than states[0]. It fails
 // with ErrManifestUnknown if the tag's manifest is missing.

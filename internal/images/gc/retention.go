@@ -393,10 +393,10 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 		if len(e.OverBudget) > 0 && c.rank.Equal(c.Rank) {
 			due = latest(due, e.Imported.Add(recentUse))
 		}
-		// A tag that was set after its last known push has been undeleted or copied, or has changed
-		// since the tag list was read. Keep it for one grace period from that change.
-		if c.Set.After(c.rank) {
-			due = latest(due, c.Set.Add(r.opt.Grace))
+		// A tag that arrived after its last known push has been undeleted, copied, or converted, or
+		// has changed since the tag list was read. Keep it for one grace period from that change.
+		if arrived := c.Arrived(); arrived.After(c.rank) {
+			due = latest(due, arrived.Add(r.opt.Grace))
 		}
 		if !r.now.Before(due) {
 			expired = append(expired, deletion)
