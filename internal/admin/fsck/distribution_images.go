@@ -233,8 +233,8 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 }
 
 // checkDistributionLayer checks that a layer of a manifest in Distribution's file layout exists and
-// has the right size. If the link file that adds the layer to the repository is missing, it
-// recreates that file, unless this is a dry run.
+// has the right size. If the link file that adds the layer to the repository is lost, it recreates
+// that file, unless this is a dry run.
 func (r *run) checkDistributionLayer(ctx context.Context, repository, name string, d v1.Descriptor) (*check.Finding, error) {
 	dgst, ok := distpath.ParseDigest(string(d.Digest))
 	if !ok || len(d.URLs) > 0 { // skip an invalid digest, and a layer that is served from external URLs
@@ -262,6 +262,14 @@ func (r *run) checkDistributionLayer(ctx context.Context, repository, name strin
 	if there {
 		return nil, nil
 	}
+	isDeleted, err := r.wasDeleted(ctx, link)
+	if err != nil {
+		return nil, err
+	}
+	if isDeleted { // The layer may hold a secret.
+		return &check.Finding{Problem: check.MissingLayer, Path: name, Detail: "the layer " + string(d.Digest) + " was deleted from the repository",
+			Remedy: "delete the image, or push it again"}, nil
+	}
 	f := check.Finding{Problem: "missing layer link", Path: name, Detail: "the layer " + string(d.Digest) + " exists", Remedy: check.RemedyRepair}
 	if !r.opt.DryRun {
 		if err := r.files.Put(ctx, link, []byte(d.Digest)); err != nil {
@@ -271,4 +279,21 @@ func (r *run) checkDistributionLayer(ctx context.Context, repository, name strin
 		}
 	}
 	return &f, nil
+}
+
+// wasDeleted reports whether a missing link was deleted rather than lost. Its tombstone is never
+// removed. If its record is damaged, the directory decides.
+func (r *run) wasDeleted(ctx context.Context, link string) (bool, error) {
+	rec, err := r.records.Read(ctx, link)
+	if err != nil {
+		return false, err
+	}
+	if !rec.Unknown() {
+		return rec != nil && rec.State == format.StateTombstone, nil
+	}
+	listed, err := r.files.List(ctx, path.Dir(link))
+	if isMissing(err) {
+		return true, nil
+	}
+	return len(listed) == 0, err
 }

@@ -29,6 +29,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
@@ -183,7 +184,9 @@ func TestFsckChecksImages(t *testing.T) {
 	require.NoError(t, d.Delete(ctx, path.Dir(blobData(manifests[0]))))
 	require.NoError(t, d.Delete(ctx, path.Dir(blobData(blobs[1]))))
 	require.NoError(t, d.Delete(ctx, path.Join(distpath.Repositories, "a/repo2/_manifests/revisions/sha256", manifests[2].Encoded())))
-	require.NoError(t, d.Delete(ctx, path.Join(distpath.Repositories, "a/repo3/_layers/sha256", blobs[3].Encoded())))
+	lostLink := path.Join(distpath.Repositories, "a/repo3/_layers/sha256", blobs[3].Encoded(), distpath.Link)
+	require.NoError(t, d.Delete(ctx, lostLink))
+	require.NoError(t, d.storage.Store().Groups().RemoveEverywhere(ctx, format.RecordKey(lostLink)))
 	put(t, d, blobData(blobs[4]), bytes.Repeat([]byte("x"), 100_000))
 	want := []string{
 		"manifest without content a/repo0@" + manifests[0].String(),
@@ -214,6 +217,28 @@ func TestFsckChecksImages(t *testing.T) {
 	r, err = d.fsck(ctx, opt)
 	require.NoError(t, err)
 	require.Empty(t, r.Findings)
+}
+
+// A client may have deleted a layer because it holds a secret.
+func TestRepairRestoresNoDeletedLink(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	for _, isDamaged := range []bool{false, true} {
+		d := open(t, ellipticstest.Start(t, 1), "1")
+		d.noTrash(t)
+		manifest, blob := pushImage(t, d, "app", "1", []byte("a secret"))
+		link := path.Join(distpath.Repositories, "app/_layers/sha256", blob.Encoded(), distpath.Link)
+		require.NoError(t, d.Delete(t.Context(), link))
+		if isDamaged {
+			garbage := kv.Write{Data: [][]byte{[]byte("damaged")}, Timestamp: d.storage.Store().Now(), Flags: format.FlagsFile}
+			require.NoError(t, d.storage.Store().Groups().Store.Write(t.Context(), 1, format.RecordKey(link), garbage))
+		}
+		r, err := d.fsck(t.Context(), Options{})
+		require.NoError(t, err)
+		require.Contains(t, lines(r), "missing layer app@"+manifest.String())
+		_, err = d.GetContent(t.Context(), link)
+		require.Error(t, err)
+	}
 }
 
 func TestGraceIsNotTooShort(t *testing.T) {
