@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -26,13 +27,8 @@ import (
 var ErrNeeded = errors.New("the storage holds images in the layout of CNCF Distribution and of early versions of serve; " +
 	"convert them once with elliptics-registry import, with the same --config")
 
-const (
-	// top is the root directory of Distribution's data.
-	top = "docker"
-	// mirrorState is the name of the state file that Distribution's pull-through cache keeps next
-	// to the directory "docker".
-	mirrorState = "scheduler-state.json"
-)
+// top is the root directory of Distribution's data.
+const top = "docker"
 
 // Check returns ErrNeeded if the storage contains images that must be converted. It usually costs
 // one read, and changes nothing.
@@ -161,6 +157,9 @@ func (c *Converter) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if !c.opt.DryRun {
+		gc.New(c.target, gc.Options{}).InitReviews(ctx)
+	}
 	c.repositories.Store(int64(len(names)))
 	err = each(ctx, names, func(ctx context.Context, name string) error {
 		err := c.convert(ctx, name)
@@ -182,10 +181,13 @@ func (c *Converter) run(ctx context.Context) error {
 	if err := c.tree.remove(ctx, "/"+top, c.discard); err != nil {
 		return err
 	}
-	if err := c.tree.removeFile(ctx, "/"+mirrorState, c.discard); err != nil {
-		return err
+	outside := slices.DeleteFunc(slices.Clone(distpath.CacheStates), func(p string) bool { return path.Dir(p) != "/" })
+	for _, p := range outside {
+		if err := c.tree.removeFile(ctx, p, c.discard); err != nil {
+			return err
+		}
 	}
-	return errors.Join(c.tree.files.Unlist(ctx, "/"+top), c.tree.files.Unlist(ctx, "/"+mirrorState))
+	return each(ctx, append(outside, "/"+top), c.tree.files.Unlist)
 }
 
 // requireAllGroups fails unless every group is reachable and balanced. In a balanced group, each
@@ -206,12 +208,19 @@ func (c *Converter) checkOrigin(ctx context.Context) error {
 	if c.opt.Origin == "" {
 		return nil
 	}
-	state, err := c.tree.file(ctx, "/"+mirrorState)
-	if err == nil && state == nil {
-		err = fmt.Errorf("the storage has images that were pushed: %w", images.ErrOrigin)
-	}
+	states, err := c.tree.store.ReadAll(ctx, distpath.CacheStates...)
 	if err != nil {
 		return err
+	}
+	if !slices.ContainsFunc(states, (*format.Record).Exists) {
+		// An interrupted conversion may have removed the state, but only after the repositories.
+		names, err := c.tree.repositories(ctx)
+		if err != nil {
+			return err
+		}
+		if len(names) > 0 {
+			return fmt.Errorf("the storage has images that were pushed: %w", images.ErrOrigin)
+		}
 	}
 	if c.opt.DryRun {
 		return nil

@@ -141,13 +141,19 @@ func (c *Collector) readLastRun(ctx context.Context) {
 //
 // Call InitCursors before writing any data to the storage. It only logs a failure, because missing
 // cursors cost nothing but time.
-func (c *Collector) InitCursors(ctx context.Context) {
-	if err := c.initCursors(ctx); err != nil && ctx.Err() == nil {
+func (c *Collector) InitCursors(ctx context.Context) { c.logInit(ctx, c.initCursors(ctx, true)) }
+
+// InitReviews is like InitCursors, for a storage that only the storage driver has used. It leaves
+// the trash's cursor alone, because the driver may have left trash from any time.
+func (c *Collector) InitReviews(ctx context.Context) { c.logInit(ctx, c.initCursors(ctx, false)) }
+
+func (c *Collector) logInit(ctx context.Context, err error) {
+	if err != nil && ctx.Err() == nil {
 		c.opt.Logger.Debug("cannot find out whether the storage is new; the first garbage collection takes longer", "error", err)
 	}
 }
 
-func (c *Collector) initCursors(ctx context.Context) error {
+func (c *Collector) initCursors(ctx context.Context, isTrashEmpty bool) error {
 	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
 	defer cancel()
 	isNew, err := c.isStorageNew(ctx)
@@ -164,8 +170,10 @@ func (c *Collector) initCursors(ctx context.Context) error {
 	}
 	// The collector's cursor marks the storage as initialized, so write it only after the trash has
 	// been initialized.
-	if err := c.records.InitTrash(ctx); err != nil {
-		return err
+	if isTrashEmpty {
+		if err := c.records.InitTrash(ctx); err != nil {
+			return err
+		}
 	}
 	return c.newCollection(scheduled).writeCursor(ctx, reviewCursor{due: hour, final: hour, orphansUntil: now})
 }
