@@ -75,7 +75,8 @@ http:
 #    service: registry.example.com
 #    issuer: auth.example.com
 #    rootcertbundle: /etc/elliptics-registry/auth.pem
-#    jwks: /etc/elliptics-registry/auth.json
+#    jwks: /etc/elliptics-registry/auth.json   # a file or a URL
+#    jwksrefreshinterval: 1h                   # default: 1h for a URL, and never for a file
 #    signingalgorithms: [RS256, ES256]
 #    autoredirect: false
 #    autoredirectpath: /auth/token/
@@ -277,6 +278,13 @@ health:
 #  exec: {command: docker-credential-helper, lifetime: 24h}
 #  cachewritetimeout: 5m  # ignored
 #  rangepassthrough: false  # ignored
+#  trustedredirects: []     # ignored
+#  evictionpolicy: {}       # ignored
+#  tls:
+#    rootcas: [/etc/elliptics-registry/ca.pem]   # instead of the system's CAs
+#    certificate: ""            # ignored
+#    key: ""                    # ignored
+#    insecureskipverify: false  # ignored
 #mirror:                  # mirror other registries, alongside this registry's own images
 #  only: true               # refuse all pushes and deletions; default: false
 #  challenge: false         # true: ask containerd for a login, which makes it send its password for upstream

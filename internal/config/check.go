@@ -247,7 +247,11 @@ func (d *decoder) checkAuth(a *Auth) {
 		needs("auth.token.realm", "https://auth.example.org/token")
 		needs("auth.token.service", "registry.example.org")
 		exists("auth.token.rootcertbundle", a.Token.RootCertBundle)
-		exists("auth.token.jwks", a.Token.JWKS)
+		if a.Token.HasRemoteKeys() {
+			d.checkKeysURL(a.Token.JWKS)
+		} else {
+			exists("auth.token.jwks", a.Token.JWKS)
+		}
 		if a.Token.RootCertBundle == "" && a.Token.JWKS == "" {
 			d.missing("auth.token.rootcertbundle", "; give this key or jwks, with the keys that sign tokens")
 		}
@@ -292,6 +296,7 @@ func (d *decoder) checkEndpoints(c *Config) {
 		d.missing("proxy.exec.command", "; give a credential helper, such as docker-credential-ecr-login")
 	}
 	d.checkLogin("proxy.", &c.Proxy.Login)
+	d.checkIgnoredProxyKeys()
 	if c.Proxy.RemoteURL != "" {
 		d.warnOfPartialLogin("proxy.", &c.Proxy.Login)
 		d.warnOfBoolean("proxy.private")

@@ -3,9 +3,11 @@ package config
 import (
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -94,4 +96,46 @@ func FuzzDistributionSettings(f *testing.F) {
 			require.Empty(t, s.NeedRestart(s))
 		}
 	})
+}
+
+// A test of the driver keeps this list equal to the keys of Distribution's current version.
+func TestEveryKeyOfDistributionIsKnown(t *testing.T) {
+	text, err := os.ReadFile("testdata/distribution-keys.txt")
+	require.NoError(t, err)
+	for _, key := range strings.Fields(string(text)) {
+		at := reflect.TypeFor[Config]()
+		for name := range strings.SplitSeq(key, ".") {
+			for at.Kind() == reflect.Pointer || at.Kind() == reflect.Slice {
+				at = at.Elem()
+			}
+			if at == reflect.TypeFor[Ignored]() {
+				break
+			}
+			f, ok := at.FieldByNameFunc(func(field string) bool { return strings.EqualFold(field, name) })
+			if !assert.True(t, ok, "%s is unknown", key) {
+				break
+			}
+			at = f.Type
+		}
+	}
+}
+
+func TestKeysOfDistributionThatNeedAnExplanation(t *testing.T) {
+	const token = "auth: {token: {realm: 'https://a.example', service: s, issuer: i, "
+	const proxy = "proxy: {remoteurl: 'https://a.example', "
+	for section, warning := range map[string]string{
+		token + "jwks: 'https://a.example/keys', jwksrefreshinterval: 10m}}": "",
+		token + "jwks: 'https://a.example/keys', jwksrefreshinterval: 0}}":   "",
+		token + "jwks: 'http://a.example/keys'}}":                            "use https",
+		proxy + "evictionpolicy: {lru: {maxsize: 1000}}}":                    "mirror.space",
+		proxy + "trustedredirects: ['https://b.example']}":                   "private address",
+		proxy + "tls: {certificate: a.pem, key: a.key}}":                     "no client certificate",
+		proxy + "tls: {insecureskipverify: true}}":                           "proxy.tls.rootcas",
+		proxy + "tls: {insecureskipverify: false}}":                          "",
+	} {
+		s, err := parseDistribution("config.yml", []byte(distributionFile+section), nil)
+		require.NoError(t, err, section)
+		require.Equal(t, warning == "", len(s.Warnings) == 0, "%s: %v", section, s.Warnings)
+		require.Contains(t, strings.Join(s.Warnings, "\n"), warning)
+	}
 }

@@ -115,9 +115,10 @@ func (d *decoder) checkAuthEffects(c *Config) {
 }
 
 func (d *decoder) checkUpstreamEffects(c *Config) {
+	d.noEffect(c.Auth.Token != nil && c.Auth.Token.JWKS == "", "without auth.token.jwks", "auth.token.", "jwksrefreshinterval")
 	d.noEffect(c.Proxy.RemoteURL == "", "without proxy.remoteurl", "proxy.",
 		"ca", "username", "password", "passwordfile", "exec", "ttl", "aliases", "checkinterval", "followdeletions", "connections",
-		"trustedrealms", "challenge")
+		"trustedrealms", "challenge", "tls.rootcas")
 	d.noEffect(c.Proxy.RemoteURL == "" || !c.Proxy.HasLogin(), "without proxy.remoteurl and a login for that registry", "proxy.", "private")
 	d.noEffect(len(c.Mirror.Registries) == 0, "without mirror.registries", "mirror.", "challenge")
 	const helper = "because the credential helper in exec provides the login"

@@ -104,10 +104,12 @@ type HTPasswd struct {
 type Token struct {
 	Realm, Service, Issuer string
 	RootCertBundle         string `is:"path"`
-	JWKS                   string `is:"path"`
-	AutoRedirect           bool
-	AutoRedirectPath       string
-	SigningAlgorithms      []string `is:"words"`
+	JWKS                   string `is:"path"` // a file or a URL
+	// JWKSRefreshInterval is how often JWKS is read again; see Token.RefreshInterval.
+	JWKSRefreshInterval *time.Duration `json:",omitzero"`
+	AutoRedirect        bool
+	AutoRedirectPath    string
+	SigningAlgorithms   []string `is:"words"`
 }
 
 // Type returns the configured authentication method: "htpasswd", "token", or "oidc", in that order
@@ -143,6 +145,7 @@ func (a *Auth) Parameters() map[string]any {
 		p["autoredirect"] = t.AutoRedirect
 		set("rootcertbundle", t.RootCertBundle)
 		set("jwks", t.JWKS)
+		p["jwksrefreshinterval"] = t.RefreshInterval().String()
 		set("autoredirectpath", t.AutoRedirectPath)
 		if len(t.SigningAlgorithms) > 0 {
 			names := make([]any, len(t.SigningAlgorithms))
@@ -278,7 +281,10 @@ type Proxy struct {
 	// forever.
 	TTL               *time.Duration
 	CacheWriteTimeout Ignored
-	RangePassthrough  Ignored `json:"-"`
+	RangePassthrough  Ignored  `json:"-"`
+	EvictionPolicy    Ignored  `json:"-"`
+	TrustedRedirects  Ignored  `json:"-"`
+	TLS               ProxyTLS `json:",omitzero"`
 	// TrustedRealms, unless it is empty, lists the origins of the only token servers that the cache
 	// uses beside upstream's own and Docker Hub's. Earlier versions omit it from their digests.
 	TrustedRealms []string `is:"words" json:"-"`

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"maps"
 	"reflect"
 	"slices"
 
@@ -31,6 +32,10 @@ func (d *decoder) placeOf(name string) (found string) {
 		var below []section
 		for _, s := range level {
 			fields := fieldsOf(s.typ)
+			if s.path == "proxy." { // A misplaced key of TLS nearly always belongs to http.tls.
+				fields = maps.Clone(fields)
+				delete(fields, "tls")
+			}
 			if _, ok := fields[name]; ok && found != "" {
 				return ""
 			} else if ok {

@@ -282,6 +282,7 @@ var keysWithoutAccidents = map[string]string{
 	"follow[].ca":                    "it is read only at the start, like auth.oidc[].ca",
 	"mirror.registries[].ca":         "it is read only at the start, like auth.oidc[].ca",
 	"proxy.ca":                       "it is read only at the start, like auth.oidc[].ca",
+	"proxy.tls.rootcas":              "it is read only at the start, like auth.oidc[].ca",
 	"http.tls.clientcas":             "it is read only at the start, like auth.oidc[].ca",
 	"http.tls.key":                   "it is the file of http.tls.certificate here",
 	"signatures[].timestamps":        "it is read together with signatures[].file",

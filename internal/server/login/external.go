@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"os"
@@ -27,11 +28,11 @@ const ReasonNoExternalToken = "authentication required: log in with an account t
 
 // newExternalTokens returns a function that verifies a request's token from the external token
 // server configured in auth.token. The function returns the token's user if the token grants the
-// requested access.
-func newExternalTokens(c *config.Config, unknown access.UnknownKeys, log *slog.Logger) (func(*http.Request, []api.Access) (string, error), error) {
-	controller, bundle, err := TokenChecks(c.Auth.Token, c.Auth.Parameters())
+// requested access. The caller must call stop.
+func newExternalTokens(c *config.Config, unknown access.UnknownKeys, log *slog.Logger) (_ func(*http.Request, []api.Access) (string, error), stop func(), _ error) {
+	controller, bundle, err := tokenChecks(&c.Auth)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	trusted := readTokenKeys(c.Auth.Token)
 	return func(r *http.Request, needed []api.Access) (string, error) {
@@ -61,7 +62,7 @@ func newExternalTokens(c *config.Config, unknown access.UnknownKeys, log *slog.L
 				recordLackOfScope(r)
 				return "", refusal
 			}
-			if trusted.lackSignerOf(r) {
+			if c.Auth.Token.HasFixedKeys() && trusted.lackSignerOf(r) {
 				unknown.OfTokenServer()
 				// The access log gets the whole error, and the client only the refusal.
 				return "", fmt.Errorf("the token's signature matches no key in auth.token.rootcertbundle or auth.token.jwks: %w", refusal)
@@ -73,7 +74,21 @@ func newExternalTokens(c *config.Config, unknown access.UnknownKeys, log *slog.L
 			return "", refuseFailedLogin(log, r, nil)
 		}
 		return grant.User.Name, nil
-	}, nil
+	}, func() { stopRefreshing(controller) }, nil
+}
+
+// stopRefreshing ends the goroutine with which Distribution's verifier rereads its keys.
+func stopRefreshing(controller auth.AccessController) {
+	if closer, ok := controller.(io.Closer); ok {
+		_ = closer.Close() // It cannot fail.
+	}
+}
+
+// CheckTokenKeys returns the error with which a start would refuse the keys of auth.token.
+func CheckTokenKeys(a *config.Auth) error {
+	controller, _, err := tokenChecks(a)
+	stopRefreshing(controller)
+	return err
 }
 
 // refuseFailedLogin only logs the cause, because it could help an attacker.
@@ -82,10 +97,11 @@ func refuseFailedLogin(log *slog.Logger, r *http.Request, cause error) error {
 	return &api.Refusal{Status: http.StatusForbidden, Message: "authentication failed: see the log of the registry"}
 }
 
-// TokenChecks returns two verifiers for the tokens of an external token server. The first is
+// tokenChecks returns two verifiers for the tokens of an external token server. The first is
 // Distribution's verifier. The second handles tokens without a certificate chain, which
 // Distribution cannot verify.
-func TokenChecks(t *config.Token, parameters map[string]any) (_ auth.AccessController, _ *bundleTokens, err error) {
+func tokenChecks(a *config.Auth) (_ auth.AccessController, _ *bundleTokens, err error) {
+	t, parameters := a.Token, a.Parameters()
 	var bundle *bundleTokens
 	if t.RootCertBundle != "" {
 		if bundle, err = newBundleTokens(t); err != nil && t.JWKS == "" {
@@ -94,7 +110,8 @@ func TokenChecks(t *config.Token, parameters map[string]any) (_ auth.AccessContr
 	}
 	for _, key := range []string{"rootcertbundle", "jwks"} {
 		file, _ := parameters[key].(string)
-		if file == "" {
+		isReread := key == "jwks" && !t.HasFixedKeys() // A copy would hide its changes.
+		if file == "" || isReread {
 			continue
 		}
 		change := credentials.Plain

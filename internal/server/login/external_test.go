@@ -1,12 +1,23 @@
 package login
 
 import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"encoding/json"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
@@ -39,4 +50,39 @@ func TestTokenKeysWithByteOrderMark(t *testing.T) {
 	left, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Len(t, left, 4, "no copy stays")
+}
+
+// A token server can rotate the keys at its URL, and Close ends their polling.
+func TestTokenKeysFromAURL(t *testing.T) {
+	var published atomic.Pointer[jose.JSONWebKeySet]
+	rotate := func(id string) (token string) {
+		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+		require.NoError(t, err)
+		private := jose.JSONWebKey{Key: key, KeyID: id}
+		published.Store(&jose.JSONWebKeySet{Keys: []jose.JSONWebKey{private.Public()}})
+		signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: private}, nil)
+		require.NoError(t, err)
+		token, err = jwt.Signed(signer).Claims(jwt.Claims{Issuer: "i", Audience: jwt.Audience{"s"}, Expiry: jwt.NewNumericDate(time.Now().Add(time.Hour))}).Serialize()
+		require.NoError(t, err)
+		return token
+	}
+	first := rotate("first")
+	running := goleak.IgnoreCurrent()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(published.Load())
+	}))
+	c := &config.Config{Auth: config.Auth{Token: &config.Token{
+		Realm: server.URL, Service: "s", Issuer: "i", JWKS: server.URL, JWKSRefreshInterval: new(10 * time.Millisecond),
+	}}}
+	require.NoError(t, CheckTokenKeys(&c.Auth))
+	methods, err := NewMethods(c, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	require.True(t, methods.AcceptsExternal(t.Context(), first))
+
+	second := rotate("second")
+	require.Eventually(t, func() bool { return !methods.AcceptsExternal(t.Context(), first) }, time.Minute, 10*time.Millisecond)
+	require.True(t, methods.AcceptsExternal(t.Context(), second))
+	methods.Close()
+	server.Close()
+	goleak.VerifyNone(t, running)
 }

@@ -37,7 +37,8 @@ type Methods struct {
 	Issuers *oidc.Source
 	// external verifies a token that an external token server has issued, and returns the user. It
 	// is nil unless auth.token is configured.
-	external func(*http.Request, []api.Access) (string, error)
+	external     func(*http.Request, []api.Access) (string, error)
+	stopExternal func()
 	// UnknownKeys counts the tokens that issuers and external have refused for their signatures.
 	UnknownKeys access.UnknownKeys
 	// IssuerRefusals counts the tokens that each issuer has refused since it last accepted one.
@@ -71,7 +72,7 @@ func NewMethods(c *config.Config, log *slog.Logger) (l Methods, err error) {
 		return l, nil
 	}
 	l.TokenRoots, _ = credentials.ReadCertificates(c.Auth.Token.RootCertBundle) // The key is optional.
-	l.external, err = newExternalTokens(c, l.UnknownKeys, log)
+	l.external, l.stopExternal, err = newExternalTokens(c, l.UnknownKeys, log)
 	return l, err
 }
 
@@ -118,8 +119,11 @@ func (l *Methods) AreNeeded(s *config.Settings) bool {
 	return s.Policy.Access != nil || len(l.sources) > 0 || l.external != nil
 }
 
-// Close stops the background work of the issuers.
+// Close stops the background work of the issuers and of auth.token.
 func (l *Methods) Close() {
+	if l.stopExternal != nil {
+		l.stopExternal()
+	}
 	if l.Issuers != nil {
 		l.Issuers.Close()
 	}

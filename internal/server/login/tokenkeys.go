@@ -24,7 +24,7 @@ type tokenKeys struct {
 }
 
 // readTokenKeys reads the keys of auth.token. It skips a file that is not configured or has no
-// keys; TokenChecks reports the files that are unusable.
+// keys; tokenChecks reports the files that are unusable.
 func readTokenKeys(t *config.Token) tokenKeys {
 	k := tokenKeys{issuer: t.Issuer, roots: x509.NewCertPool()}
 	certs, _ := credentials.ReadCertificates(t.RootCertBundle)

@@ -2,6 +2,7 @@ package options
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -74,6 +75,13 @@ func TestCacheTrustsConfiguredCA(t *testing.T) {
 		c.Mirror.Registries[0].CA = file + ".missing"
 		require.ErrorContains(t, CheckCAs(c), "mirror.registries[0].ca: ")
 	}
+
+	c := &config.Config{Proxy: config.Proxy{RemoteURL: upstream.URL, TLS: config.ProxyTLS{RootCAs: []string{file}}}}
+	pool, err := Proxy(&config.Settings{Config: c}, log).RootCAs()
+	require.NoError(t, err)
+	only := x509.NewCertPool()
+	only.AddCert(upstream.Certificate())
+	require.True(t, only.Equal(pool), "proxy.tls.rootcas replaces the system's CAs")
 }
 
 func TestConnectionsReachEachUpstream(t *testing.T) {

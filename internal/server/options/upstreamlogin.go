@@ -22,25 +22,26 @@ type upstreamLogin struct {
 	address string
 	caFile  string
 	realms  []string // see config.Proxy.TrustedRealms
+	roots   []string // see config.ProxyTLS.RootCAs
 }
 
 // proxyLogin returns the upstream login that the configuration's "proxy" section defines.
 func proxyLogin(c *config.Config) upstreamLogin {
 	p := c.Proxy
-	return upstreamLogin{p.Login, "proxy", p.RemoteURL, p.CA, p.TrustedRealms}
+	return upstreamLogin{p.Login, "proxy", p.RemoteURL, p.CA, p.TrustedRealms, p.TLS.RootCAs}
 }
 
 // mirrorLogin returns the login of entry i of mirror.registries.
 func mirrorLogin(c *config.Config, i int) upstreamLogin {
 	r := &c.Mirror.Registries[i]
-	return upstreamLogin{r.Login, fmt.Sprintf("mirror.registries[%d]", i), r.Address(), r.CA, nil}
+	return upstreamLogin{Login: r.Login, section: fmt.Sprintf("mirror.registries[%d]", i), address: r.Address(), caFile: r.CA}
 }
 
 // followLogin returns the upstream login that entry i of the configuration's "follow" section
 // defines.
 func followLogin(c *config.Config, i int) upstreamLogin {
 	f := &c.Follow[i]
-	return upstreamLogin{f.Login, fmt.Sprintf("follow[%d]", i), f.URL, f.CA, nil}
+	return upstreamLogin{Login: f.Login, section: fmt.Sprintf("follow[%d]", i), address: f.URL, caFile: f.CA}
 }
 
 // cacheLogins returns the logins for the upstream registries of the cache.
@@ -107,13 +108,22 @@ func (l upstreamLogin) read(context.Context, bool) (user, password string, err e
 	return l.Username, strings.TrimRight(string(text), "\r\n"), nil
 }
 
-// rootCAs returns the system's CAs together with the configured ones, or nil if none are
-// configured.
-func (l upstreamLogin) rootCAs() (*x509.CertPool, error) {
-	if l.caFile == "" {
-		return nil, nil
+// rootCAs returns the CAs to trust, or nil for those of the system.
+func (l upstreamLogin) rootCAs() (pool *x509.CertPool, err error) {
+	if len(l.roots) > 0 {
+		pool = x509.NewCertPool()
 	}
-	pool, err := x509.SystemCertPool()
+	for _, file := range l.roots {
+		if err := credentials.AddCertificates(pool, file); err != nil {
+			return nil, fmt.Errorf("%s.tls.rootcas: %w", l.section, err)
+		}
+	}
+	if l.caFile == "" {
+		return pool, nil
+	}
+	if pool == nil {
+		pool, err = x509.SystemCertPool()
+	}
 	if err == nil {
 		err = credentials.AddCertificates(pool, l.caFile)
 	}

@@ -39,12 +39,17 @@ func ReadStartFiles(c *config.Config) (files []StartFile) {
 	}
 	if t := c.Auth.Token; t != nil {
 		add("auth.token.rootcertbundle", t.RootCertBundle)
-		add("auth.token.jwks", t.JWKS)
+		if t.HasFixedKeys() {
+			add("auth.token.jwks", t.JWKS)
+		}
 	}
 	for i, issuer := range c.Auth.OIDC {
 		add(fmt.Sprintf("auth.oidc[%d].ca", i), issuer.CA)
 	}
 	add("proxy.ca", c.Proxy.CA)
+	for _, path := range c.Proxy.TLS.RootCAs {
+		add("proxy.tls.rootcas", path)
+	}
 	for i, r := range c.Mirror.Registries {
 		add(fmt.Sprintf("mirror.registries[%d].ca", i), r.CA)
 	}
@@ -89,8 +94,7 @@ func (m *Monitor) startFileProblems(context.Context) ([]problem.Problem, error) 
 // checkContent returns the error with which the next start would refuse a changed file.
 func (m *Monitor) checkContent(f StartFile) error {
 	if t := m.config.Auth.Token; t != nil && (f.path == t.RootCertBundle || f.path == t.JWKS) {
-		_, _, err := login.TokenChecks(t, m.config.Auth.Parameters())
-		return err
+		return login.CheckTokenKeys(&m.config.Auth)
 	}
 	_, err := credentials.ReadCertificates(f.path)
 	return err
