@@ -24,13 +24,13 @@ func TestRecipeForCopyingReleases(t *testing.T) {
 	dir := t.TempDir()
 	other := serve(t, "--data", t.TempDir())
 	address, port := "127.0.0.1:"+freePort(t), freePort(t)
+	oras := program(t, "oras")
 	local := strings.NewReplacer("registry.example.com", address, "other.example.com", other.addr, "9000", port,
-		`"copy", `, `"copy", "--src-tls-verify=false", "--dest-tls-verify=false", `, "skopeo sync", "skopeo sync --dest-tls-verify=false",
-		"  images-by", "  tls-verify: false\n  images-by").Replace
+		`"oras", "copy", `, `"`+oras+`", "copy", "--from-plain-http", "--to-plain-http", `,
+		"oras copy", oras+" copy --from-plain-http --to-plain-http", "oras repo tags", oras+" repo tags --plain-http").Replace
 	config := fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\n%s", t.TempDir(), local(markedBlock(t, page, "webhook")))
 	source := start(t, registryLine, "serve", "--config", filetest.Temp(t, "config.yml", config), "--listen", address).api(t)
 	filetest.Write(t, filepath.Join(dir, "copy-releases.py"), local(markedBlock(t, page, "receiver")))
-	filetest.Write(t, filepath.Join(dir, "releases.yml"), local(markedBlock(t, page, "list")))
 
 	// The first release arrives while the receiver is down.
 	release := registrytest.Index(registrytest.Image("one"), registrytest.ImageFor("arm64", registrytest.Layer("two")))
@@ -45,8 +45,10 @@ func TestRecipeForCopyingReleases(t *testing.T) {
 
 	running.kill()
 	missed := source.Push("prod/shop", registrytest.Image("three"), "v2")
+	sbom := source.Push("prod/shop", registrytest.Referrer(release, "application/spdx+json", registrytest.Layer("{}")))
 	must(t, nil, "sh", "-ec", "cd "+dir+"\n"+local(markedCommands(t, page, "sync")))
 	copies.Pull("prod/shop", "v2", missed)
+	require.Contains(t, copies.Expect(http.StatusOK, http.MethodGet, "/v2/prod/shop/referrers/"+release.Digest.String(), nil).Text(), sbom.Digest.String())
 	require.Equal(t, http.StatusNotFound, copies.Status(http.MethodGet, "/v2/prod/shop/manifests/latest"))
 }
 
