@@ -63,6 +63,8 @@ func (driverFactory) Create(ctx context.Context, parameters map[string]any) (sto
 		logger.Error("garbage collection needs every group; start the missing servers", "error", err)
 	case err != nil:
 		logger.Error("the storage cannot be reached yet", "error", err)
+	case mode == Serve:
+		_ = d.files.fs.InitTrash(ctx) // Without the cursor, the first scan of the trash is only slower.
 	}
 	if mode == Serve {
 		if err := d.files.store.Groups().CheckListed(ctx); err != nil {
