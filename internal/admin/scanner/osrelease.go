@@ -17,8 +17,13 @@ import (
 
 const maxOSRelease = 16 << 10 // in bytes
 
-// systemName joins a system's ID and version, either of which may be empty.
-func systemName(id, version string) string { return strings.TrimSpace(id + " " + version) }
+// systemName joins a system's ID and its optional version. It returns "" without an ID.
+func systemName(id, version string) string {
+	if id == "" {
+		return ""
+	}
+	return strings.TrimSpace(id + " " + version)
+}
 
 // readSystemName returns the name in the newest os-release file of the image in an OCI layout. It
 // returns "" if it finds none, whatever the reason, because a scan is valid without the name.
