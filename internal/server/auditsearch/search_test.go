@@ -162,7 +162,7 @@ func TestSearchFindsTokensByNameAndSignInsByGroup(t *testing.T) {
 		access.Record{Action: "login", User: "company:ann", GroupsAdded: []string{"company:staff"}},
 		access.Record{Action: "login", User: "company:ann", GroupsRemoved: []string{"company:staff"}},
 	)
-	for search, want := range map[string]string{"nightly": "0", "company:ann login": "12", "added company:staff": "1", "removed staff": "2"} {
+	for search, want := range map[string]string{"nightly": "0", "company:ann login": "12", "added company:staff": "1", "removed staff": "2", "group:company:staff": "12"} {
 		require.Equal(t, want, find(t, s, search), search)
 	}
 }

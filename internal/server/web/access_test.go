@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -96,4 +97,12 @@ func TestAccessPageShowsTheGroupsOfASignIn(t *testing.T) {
 	require.Contains(t, s.expect(http.StatusOK, "/ui/access"), "Your sign-in brought no groups.")
 	s.people.viewer.Groups = []string{"company:staff"}
 	require.Contains(t, s.expect(http.StatusOK, "/ui/access"), "these groups: <code>group:company:staff</code>.")
+}
+
+func TestOnlyTokensThatCanBeRotatedCountAsExpiring(t *testing.T) {
+	var v Access
+	for _, owner := range []string{"ann", "robot:ci", "company:ann", "github:acme/shop"} {
+		v.Tokens = append(v.Tokens, ops.Token{For: owner, ExpiresSoon: true})
+	}
+	require.Equal(t, 2, v.Expiring())
 }

@@ -55,6 +55,18 @@ func TestFindingAFile(t *testing.T) {
 	require.Contains(t, s.expect(http.StatusBadRequest, "/ui/files/app:1?q="+strings.Repeat("a+", 21)), "at most 20 words")
 }
 
+func TestFiltersWithWildcards(t *testing.T) {
+	s := newSite(t)
+	s.layered("shop/app", "1", nil, registrytest.Tar("srv/main.js", "12", "srv/package.json", "1"))
+	var v FilesPage
+	s.view("/ui/files/shop/app:1?q=*.js", &v)
+	require.Equal(t, []string{"/srv/main.js 2 0"}, pathsOf(v.Entries))
+	require.Contains(t, s.expect(http.StatusOK, "/ui/files/shop/app:1?wait=1&q=a&path=/srv"), "The filter covers only")
+	var list Repositories
+	s.view("/ui/?q=*o*p", &list)
+	require.Equal(t, 1, list.Total)
+}
+
 func TestPlatformLinksKeepThePath(t *testing.T) {
 	s := newSite(t)
 	amd := s.layered("app", "amd", nil, registrytest.Tar("etc/a", "1"))
