@@ -3,6 +3,7 @@ package tokens
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -59,6 +60,13 @@ func (t *Token) Warnings(all *policy.Rules) (warnings []string) {
 	rules := all.Access
 	if rules == nil {
 		return warnings
+	}
+	for _, pattern := range patterns {
+		team, isOfTeam := rules.TeamName(pattern)
+		isNamespace := isOfTeam && pattern == rules.NamespaceOf(team) && !strings.Contains(team, "**")
+		if isNamespace && !slices.Contains(patterns, pattern+"/**") {
+			warn("pattern %q does not match the repositories below it; for the team's namespace, write %s/**", pattern, pattern)
+		}
 	}
 	if key := all.Privilege(t.For); key != "" && t.Creator == Manager {
 		warn("a manager has created the token or its predecessor, so it does not get %s; only an administrator can create one that does", key)

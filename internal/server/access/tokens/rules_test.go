@@ -42,6 +42,16 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
+func TestWarningAboutABareNamespace(t *testing.T) {
+	rules := &policy.Rules{Access: &policy.Access{
+		TeamPrefix: "teams", Rules: []policy.AccessRule{{Repositories: policy.Patterns{"**"}, Pull: []string{"robot:ci"}}},
+	}}
+	for pattern, want := range map[string]int{"teams/shop": 1, "teams/shop/**": 0, "teams/shop/app": 0, "teams/**": 0, "shop": 0} {
+		token := Token{For: robot("ci"), Limits: &access.Limits{Repositories: []string{pattern}}}
+		require.Len(t, token.Warnings(rules), want, pattern)
+	}
+}
+
 func TestWarningsAboutCreators(t *testing.T) {
 	rules := &policy.Rules{Access: &policy.Access{
 		Rules:  []policy.AccessRule{{Admin: []string{"root", "robot:ci"}}},
