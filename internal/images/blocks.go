@@ -26,6 +26,9 @@ const (
 	maxBlocks = 10_000
 	// maxBlockedParts limits how many children of a blocked index are recorded as its parts.
 	maxBlockedParts = 1000
+	// denylistBatch limits the entries of one append, because only small writes may use the reserve
+	// of a full disk.
+	denylistBatch = 1000
 )
 
 var (
@@ -56,13 +59,13 @@ func CheckReason(reason string) error {
 }
 
 // Block adds an entry to the denylist of all registries that use this storage. It replaces any
-// entry for the same image, but keeps its parts. If the image is an index that is stored in this
-// registry, the index's children are added to Parts.
+// entry for the same image, but keeps its parts, except for denylist.Incomplete. If the image is an
+// index that is stored in this registry, the index's children are added to Parts.
 func (s *Store) Block(ctx context.Context, b denylist.Entry) error {
 	if err := CheckReason(b.Reason); err != nil {
 		return err
 	}
-	ctx, cancel := s.db.Detach(ctx)
+	ctx, cancel := s.db.DetachFreeing(ctx) // An incident does not wait for free space.
 	defer cancel()
 	list, err := s.records.SalvageList(ctx, db.BlocksList)
 	if err != nil {
@@ -83,6 +86,9 @@ func (s *Store) Block(ctx context.Context, b denylist.Entry) error {
 	if _, fits := fitBlock(list, list.Len(), &b, entries); !fits {
 		return ErrTooManyBlocks
 	}
+	if mark := b.Image + partOf + string(denylist.Incomplete); list.Has(mark) && !b.IsIncomplete() {
+		entries = append(entries, format.Drop(mark, ts))
+	}
 	return errors.Join(partsErr, s.changeDenylist(ctx, db.BlocksList, entries))
 }
 
@@ -95,12 +101,17 @@ func fitBlock(list *store.List, length int, b *denylist.Entry, entries []format.
 			newLength++
 		}
 	}
-	limit := maxBlocks + maxBlockedParts // An image is blocked whole if its first entry fits.
-	if b.IsBuiltOn() {
-		limit = maxBlocks
+	const limitWithParts = maxBlocks + maxBlockedParts
+	switch {
+	case newLength == length:
+		return newLength, true
+	case !b.IsBuiltOn(): // An image is blocked whole if its first entry fits.
+		hasFirstEntry := length < maxBlocks || list.Has(b.Image)
+		return newLength, hasFirstEntry && newLength <= limitWithParts
+	case len(b.Digests()) == 0: // The fingerprints of a base count as parts of its image.
+		return newLength, newLength <= limitWithParts
 	}
-	hasFirstEntry := length < maxBlocks || list.Has(b.Image)
-	return newLength, newLength == length || (hasFirstEntry && newLength <= limit)
+	return newLength, newLength <= maxBlocks
 }
 
 // FittingBlocks returns how many of the planned blocks the method Block would accept, in order.
@@ -126,8 +137,10 @@ func (s *Store) FittingBlocks(ctx context.Context, planned []denylist.Entry) (in
 
 // changeDenylist appends to one of its lists. Other Stores enforce that after their next read.
 func (s *Store) changeDenylist(ctx context.Context, list string, entries []format.ListEntry) error {
-	if err := s.records.Append(ctx, list, entries...); err != nil {
-		return err
+	for batch := range slices.Chunk(entries, denylistBatch) {
+		if err := s.records.Append(ctx, list, batch...); err != nil {
+			return err
+		}
 	}
 	_ = s.ReadDenylist(ctx) // The next read tries again.
 	return nil
@@ -233,7 +246,7 @@ func (s *Store) AddBlockedParts(ctx context.Context, b *denylist.Entry) error {
 
 // Unblock removes an image from the denylist, or fails with ErrNotBlocked.
 func (s *Store) Unblock(ctx context.Context, image string) error {
-	ctx, cancel := s.db.Detach(ctx)
+	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()
 	list, err := s.records.SalvageList(ctx, db.BlocksList)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 // These constants limit the work for one configuration. Container runtimes support far fewer
 // layers.
 const (
-	maxConfigBytes   = 4 << 20
+	MaxConfigBytes   = 4 << 20
 	maxConfigEntries = 20_000
 	maxDiffIDs       = 1000
 )
@@ -28,13 +28,16 @@ var ErrConfigTooLarge = errors.New("the image's configuration is too large")
 // ReadBuild reads the configuration of an image. The result is empty if the configuration is
 // invalid.
 func ReadBuild(ctx context.Context, config *Blob) (*denylist.Build, error) {
-	if config.Size > maxConfigBytes {
+	if config.Size > MaxConfigBytes {
 		return nil, ErrConfigTooLarge
 	}
 	r := config.Reader(ctx, 0, -1)
 	text, err := io.ReadAll(r)
 	if err := errors.Join(err, r.Close()); err != nil {
 		return nil, err
+	}
+	if config.Digest.Algorithm().FromBytes(text) != config.Digest { // A cache may proxy it unverified.
+		return nil, fmt.Errorf("%s: %w, because its content has another digest", config.Digest, ErrBlobUnknown)
 	}
 	// Unlike v1.Image, this type tolerates malformed times and settings.
 	var parsed struct {

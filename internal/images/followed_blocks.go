@@ -39,6 +39,8 @@ type SourceBlocks struct {
 	// Lifted says when each entry was lifted, among those that the follower has asked about. An
 	// entry that is merely absent is left out, because the source may have lost it.
 	Lifted map[string]time.Time `json:"lifted,omitempty"`
+	// Incomplete means that a manifest could not be judged, so the follower must ask again.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // FollowedBlock is a SourceBlock that this registry enforces in one of its repositories.
@@ -177,7 +179,12 @@ func (s *Store) BlocksForFollower(ctx context.Context, p denylist.Place, asked [
 	}
 	answer := &SourceBlocks{Blocked: []SourceBlock{}}
 	for _, d := range digests {
-		for _, e := range l.Naming(p, denylist.Identity{Digests: []digest.Digest{d}}) {
+		entries, err := s.Judge(l).Covering(ctx, p, d)
+		if ctx.Err() != nil {
+			return nil, context.Cause(ctx)
+		}
+		answer.Incomplete = answer.Incomplete || err != nil // The other blocks must not wait.
+		for _, e := range entries {
 			if e.Kind() != denylist.Purged {
 				answer.Blocked = append(answer.Blocked, SourceBlock{d, entryID(e.Image), e.Reason, e.Since})
 			}

@@ -2,7 +2,6 @@ package images
 
 import (
 	"context"
-	"errors"
 
 	"github.com/opencontainers/go-digest"
 
@@ -42,41 +41,17 @@ func (g *Gate) denylist(ctx context.Context) (*denylist.List, error) {
 	return s.Denylist(ctx), nil
 }
 
-// blockOf returns the entry of l that covers a manifest, or nil. It reads the image's configuration
-// only while an entry has a fingerprint.
+// blockOf returns the entry of l that covers a manifest, or nil. A copy or a descendant is
+// recognized only once the repository has its configuration.
 func (g *Gate) blockOf(ctx context.Context, l *denylist.List, repository string, m *Manifest) (*denylist.Entry, error) {
-	if l.IsEmpty() {
-		return nil, nil
-	}
 	place := denylist.Place{Repository: repository}
 	switch g.actor.Way {
 	case permit.Undelete:
-		return l.OfManifest(l.PlaceOf(repository, m), m), nil
+		place = l.PlaceOf(repository, m)
 	case permit.Follower: // It keeps the tags of the images that only its source blocks.
-		return l.OfManifest(denylist.Place{}, m), nil
+		place.OnlyRegistryWide = true
 	}
-	if e := l.OfManifest(place, m); e != nil {
-		return e, nil
-	}
-	described := m.Document().Config
-	if !l.HasFingerprints() || described == nil {
-		return nil, nil
-	}
-	config, err := g.store.Blob(ctx, repository, described.Digest)
-	if errors.Is(err, ErrBlobUnknown) {
-		return nil, nil // The push reports everything that is missing.
-	}
-	if err != nil {
-		return nil, err
-	}
-	build, err := ReadBuild(ctx, config)
-	if errors.Is(err, ErrConfigTooLarge) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	return l.OfBuild(build), nil
+	return g.store.Judge(l).OfManifest(ctx, place, m)
 }
 
 // CheckPurgedManifest fails with ErrPurged if the actor must not bring a manifest back. Code that

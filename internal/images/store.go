@@ -9,11 +9,13 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -68,6 +70,7 @@ type Store struct {
 	inventories *inventoryCache
 	teamRules   teamRules
 	denylist    denylistWatch
+	builds      memo.Cache[digest.Digest, *denylist.Fingerprints] // by the digest of the configuration
 }
 
 // New returns a Store on top of records, which must stay open while the Store is in use. It does no
@@ -83,6 +86,7 @@ func New(records *store.Records, opt Options) (*Store, error) {
 	s.denylist.reading = ctxlock.New()
 	s.fingerprinter = s.NewFingerprinter()
 	s.localFingerprinter = s.newLocalFingerprinter()
+	s.builds.Capacity = int(memory.Scale(buildsMemory))
 	s.inventories = newInventoryCache(memory.Scale(inventoryMemory))
 	return s, nil
 }

@@ -152,5 +152,6 @@ func (s *Store) isBlocked(ctx context.Context, repository, tag string, m *Manife
 	l := s.Denylist(ctx)
 	place := l.PlaceOf(repository, m)
 	place.Tag = tag
-	return l.OfManifest(place, m) != nil
+	e, err := s.Judge(l).OfManifest(ctx, place, m)
+	return e != nil || err != nil // A pull fails in both cases.
 }

@@ -101,12 +101,27 @@ func (r *unblocking) restoreOverlap(ctx context.Context, earlier ImageRef, lifte
 	}
 	for _, repository := range repositories {
 		for _, d := range digests {
+			left := r.result.Left
 			if err := r.restoreImage(ctx, repository, d, liftedAt.Time().After); err != nil {
 				return err
+			}
+			if len(r.result.Left) > len(left) && !r.isAbout(ctx, ImageRef{Repository: repository, Tag: earlier.Tag, Digest: d}) {
+				r.result.Left = left
 			}
 		}
 	}
 	return nil
+}
+
+// isAbout reports whether the lifted block has covered an image, other than as a part of the index
+// that it names. The user expects nothing of the other images.
+func (r *unblocking) isAbout(ctx context.Context, image ImageRef) bool {
+	if r.lifted.IsOfCache() && slices.Contains(r.lifted.Parts, image.Digest) {
+		return false
+	}
+	place := denylist.Place{Repository: image.Repository, Tag: image.Tag, IsCached: true}
+	e, err := r.Judge(denylist.New(r.lifted)).OfDigest(ctx, place, image.Digest)
+	return e != nil || err != nil
 }
 
 // restoreImage restores a manifest if a block has removed it. Only tags record who has deleted an

@@ -225,6 +225,8 @@ func TestModelOfBlocksFindsPlantedBugs(t *testing.T) {
 	const (
 		subject = "../supplychain/search/subject.go"
 		plan    = "../admin/blockadmin/plan.go"
+		judge   = "../images/denylist/judge.go"
+		arrived = "the pull of .* is wrong; covered"
 	)
 	bugs := []struct{ name, file, old, new, symptom string }{
 		{"a shared configuration identifies an artifact", subject, "case len(l.layers) > 0:", "case len(l.layers) > 0 || BUG:", "the preview is wrong"},
@@ -236,10 +238,12 @@ func TestModelOfBlocksFindsPlantedBugs(t *testing.T) {
 		{"a later copy is accepted", plan, "ofCopies = append(ofCopies, build.CopyFingerprint())", "if !BUG { OLD }", "the push of a copy"},
 		{"a build on the clean original is refused", plan, "ofBases = nil", "if !BUG { OLD }", "the push of a later build"},
 		{"a delayed tag stays on a blocked index", "../replication/mirror/blocks.go", "return denylist.Check(e)", "if BUG { e = l.OfName(m.placeOf(repository, tag), d) }; OLD", "the delayed tag"},
-		{"reports ignore the platforms", "../images/denylist_check.go", "e != nil || l.IsEmpty()", "BUG || OLD", "about the delay|ls is wrong"},
+		{"reports ignore the platforms", judge, "isDecided {\n\t\treturn e, nil\n\t}\n\tm, err :=", "BUG || OLD", "about the delay|ls is wrong"},
 		{"a blocked image is offered for a restore", "../images/usage/deleted.go", "if isBlocked {", "if isBlocked && !BUG {", "ls --deleted is wrong"},
-		{"the uses have no marks", "../supplychain/search/uses.go", "image.Identity) != nil", "OLD && !BUG", "the uses mark"},
+		{"the uses have no marks", "../supplychain/search/uses.go", "image.Blocked = block != nil", "OLD && !BUG", "the uses mark"},
 		{"the status ignores blocks", "status/blocked.go", "len(blocked) == 0", "OLD || BUG", "the status is wrong"},
+		{"a pull compares only digests", "registry/blocks.go", "if block == nil {", "if BUG { block = l.OfName(place, p.Manifest.Digest) }; OLD", arrived},
+		{"the cache fetches no configuration", "registry/blocks.go", "if !place.IsCached ||", "OLD BUG ||", arrived},
 	}
 	sources := plantedtest.Sources{}
 	for _, bug := range bugs {
@@ -251,7 +255,11 @@ func TestModelOfBlocksFindsPlantedBugs(t *testing.T) {
 	program := sources.Build(t)
 	for _, bug := range bugs {
 		t.Run(bug.name, func(t *testing.T) {
-			require.Regexp(t, bug.symptom, program.Run(t, bug.name, "-test.run=TestModelOfBlocks$", "-seeds=100"))
+			model := []string{"-test.run=TestModelOfBlocks$", "-seeds=100"}
+			if bug.symptom == arrived {
+				model = []string{"-test.run=TestModelOfArrivals$"}
+			}
+			require.Regexp(t, bug.symptom, program.Run(t, bug.name, model...))
 		})
 	}
 }

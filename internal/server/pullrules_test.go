@@ -77,8 +77,11 @@ func TestPullRuleAppliesToClients(t *testing.T) {
 		return as(t, user).Do(method, r.url+"/v2/shop/app/"+path, nil, header...).StatusCode
 	}
 	for _, path := range []string{"manifests/v1", "manifests/" + string(image.Digest)} {
-		for user, want := range map[string][2]int{"bob": {403, 403}, "alice": {200, 403}, "signer": {200, 200}, "scanner": {200, 200}} {
+		for user, want := range map[string][2]int{"bob": {403, 403}, "alice": {404, 403}, "signer": {200, 200}, "scanner": {200, 200}} {
 			require.Equal(t, want, [2]int{status(user, "HEAD", path), status(user, "GET", path)}, "%s, %s", user, path)
+		}
+		for actions, want := range map[string]int{"pull": 403, "pull,push": 200} {
+			require.Equal(t, want, status("", "HEAD", path, "Authorization", "Bearer "+tokenFor(t, r.url, "alice", "repository:shop/app:"+actions)), actions)
 		}
 	}
 	require.Equal(t, 403, status("bob", "GET", "manifests/v1", "If-None-Match", `"`+string(image.Digest)+`"`))
@@ -117,6 +120,17 @@ func TestPullRuleAppliesToClients(t *testing.T) {
 	filetest.Write(t, signer.KeyFile, "damaged")
 	require.Error(t, r.Reload())
 	require.Equal(t, 200, status("bob", "GET", "manifests/v1"), "a failed reload keeps the keys")
+}
+
+func TestPushersHeadPassesWhileTheVerdictIsOpen(t *testing.T) {
+	t.Parallel()
+	rules := strings.Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"), "signers: [release]", "severity: high, grace: 0", 1)
+	r := configFile{elliptics: oneGroup(t), more: rules}.start(t)
+	putScannable(t, r.url)
+	url := r.url + "/v2/shop/app/manifests/v1"
+	as(t, "alice").Expect(http.StatusOK, "HEAD", url, nil)
+	as(t, "alice").Expect(http.StatusServiceUnavailable, "GET", url, nil)
+	anonymous(t).Expect(http.StatusServiceUnavailable, "HEAD", url, nil, "Authorization", "Bearer "+tokenFor(t, r.url, "alice", "repository:shop/app:pull"))
 }
 
 // Clients such as containerd, oras, and the command scan log in only when they are challenged.

@@ -35,8 +35,9 @@ type Plan struct {
 	Problems     []string `json:"problems,omitempty"` // why some copies or descendants may stay unblocked
 	Blocked      []Entry  `json:"blocked,omitempty"`  // the stored entries; absent in a preview
 
-	named  images.ImageRef
-	blocks []denylist.Entry // of the image, and then of its descendants
+	named              images.ImageRef
+	blocks             []denylist.Entry // of the image, and then of its descendants
+	refusesLaterBuilds bool
 }
 
 // Image is a stored manifest that a block covers.
@@ -58,6 +59,9 @@ func (p *Plan) Reference() string {
 
 // Repository returns the repository in which the user has named the image, or "".
 func (p *Plan) Repository() string { return p.named.Repository }
+
+// RefusesLaterBuilds reports whether the block also covers the descendants that are not stored yet.
+func (p *Plan) RefusesLaterBuilds() bool { return p.refusesLaterBuilds }
 
 // CheckReason fails unless a reason suits a registry-wide block.
 func CheckReason(reason string) error {

@@ -63,7 +63,13 @@ func (f fixture) add(m *images.Manifest, yes bool) (*blockadmin.Plan, error) {
 
 func (f fixture) isBlocked(m *images.Manifest) bool {
 	require.NoError(f.T, f.ReadDenylist(f.T.Context()))
-	return f.Denylist(f.T.Context()).OfManifest(denylist.Place{}, m) != nil
+	return refuses(f.T, f.Store, "app", m)
+}
+
+func refuses(t testing.TB, s *images.Store, repository string, m *images.Manifest) bool {
+	e, err := s.Judge(s.Denylist(t.Context())).OfManifest(t.Context(), denylist.Place{Repository: repository}, m)
+	require.NoError(t, err)
+	return e != nil
 }
 
 func TestConcernsNeedConsent(t *testing.T) {
@@ -102,7 +108,7 @@ func TestLiftingNamesWhatStaysBlocked(t *testing.T) {
 	require.False(t, f.isBlocked(app))
 }
 
-func TestIncompleteBlockHasProblems(t *testing.T) {
+func TestFullListStillTakesTheFingerprints(t *testing.T) {
 	longtest.Skip(t)
 	f := newFixture(t)
 	base, app := f.build("base", "a", "os"), f.build("app", "a", "os", "app")
@@ -119,10 +125,11 @@ func TestIncompleteBlockHasProblems(t *testing.T) {
 	plan, err := f.add(base, false)
 	require.NoError(t, err)
 	require.Equal(t, plan.Problems, preview.Problems)
-	require.Len(t, preview.Images, 1)
-	require.Regexp(t, "only the image is blocked.*can be searched.*: damaged", strings.Join(plan.Problems, " "))
+	require.Len(t, preview.Images, 2)
+	require.Contains(t, strings.Join(plan.Warnings, " "), "no room for the digests")
+	require.Regexp(t, "can be searched.*: damaged", strings.Join(plan.Problems, " "))
 	require.True(t, f.isBlocked(base))
-	require.False(t, f.isBlocked(app))
+	require.True(t, f.isBlocked(app))
 }
 
 func TestBlockSaysWhatItCouldNotSearch(t *testing.T) {
@@ -159,6 +166,20 @@ func TestUnreadableConfigurationNeedsConsentForOtherLayers(t *testing.T) {
 	_, err = f.add(bad, true)
 	require.NoError(t, err)
 	require.True(t, f.isBlocked(other))
+}
+
+func TestOnlyRelatedImagesWithoutAConfigurationAreNamed(t *testing.T) {
+	f := newFixture(t)
+	base := f.build("base", "a", "os")
+	for repository, first := range map[string]string{"docker.io/related": "os", "docker.io/other": "another os"} {
+		describe := func(layer string) v1.Descriptor { return imagestest.Describe([]byte(layer), v1.MediaTypeImageLayer) }
+		content := imagestest.Image(t, imagestest.Describe([]byte(repository), v1.MediaTypeImageConfig), nil, describe(first), describe("app"))
+		_, err := f.PutManifest(t.Context(), repository, images.PutManifest{Content: content, Origin: "docker.io"})
+		require.NoError(t, err)
+	}
+	plan, err := f.add(base, false)
+	require.NoError(t, err)
+	require.Regexp(t, `may be built on it.*: docker.io/related@\S+$`, strings.Join(plan.Warnings, " "))
 }
 
 func TestFingerprintsOutliveTheImage(t *testing.T) {

@@ -99,7 +99,7 @@ func (s *site) check(when string) {
 		for n, manifest := range s.manifests {
 			_, isNamed := s.blocked[n]
 			_, isPart := s.blocked[n-1]
-			isRefused := m.Denylist(s.t.Context()).OfManifest(denylist.Place{}, manifest) != nil
+			isRefused := refuses(s.t, m, repositoryOf(n), manifest)
 			require.False(s.t, (isNamed || isPart) && !isRefused, "a block is lost %s: image %d", when, n)
 			require.False(s.t, !isNamed && !isPart && isRefused, "an image is kept away %s: image %d", when, n)
 		}
@@ -312,7 +312,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		{"going back in time loses blocks", table, "Codec: blockCodec, FromNewest: true", "OLD && !BUG", lost + "|kept away"},
 		{"a failover lacks the blocks", table, "InLogins: true, Decision: blockOf", "InLogins: !BUG, Decision: blockOf", imported},
 		{"an export lacks the time", exports, "if err == nil && isExported {", "if BUG { b.Since = denylist.Entry{}.Since }; OLD", imported},
-		{"a partial export has all blocks", exports, "return c.blockable[d]", "OLD || BUG", imported},
+		{"a partial export has all blocks", exports, "isExported = isCovering[b.Image]", "OLD || BUG", imported},
 		{"a partial import adds all blocks", imports, "isSelected := !isPartial", "OLD || BUG", imported},
 		{"an import revives a block", store, "ts := s.records.Now()\n\tif !b.Since.IsZero()", "OLD && !BUG", imported},
 		{"an import names no block", imports, `im.note(fmt.Sprintf("added`, "if BUG { return nil }; OLD", imported},

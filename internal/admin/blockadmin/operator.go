@@ -47,11 +47,13 @@ type Entry struct {
 	Reason  string    `json:"reason"`
 	By      string    `json:"by,omitempty"`
 	Since   time.Time `json:"since"`
+	// The command that added the block could not cover everything. A preview of the block says why.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // EntryOf describes a registry-wide block.
 func EntryOf(b *denylist.Entry) Entry {
-	return Entry{Digest: b.Named(), BuiltOn: b.IsBuiltOn(), Reason: b.Reason, By: b.By, Since: b.Since.UTC().Truncate(time.Second)}
+	return Entry{Digest: b.Named(), BuiltOn: b.IsBuiltOn(), Reason: b.Reason, By: b.By, Since: b.Since.UTC().Truncate(time.Second), Incomplete: b.IsIncomplete()}
 }
 
 func (e Entry) String() string {
@@ -108,6 +110,19 @@ type Lifted struct {
 
 // Remove lifts the block of an image and, if builtOn is set, that of its descendants.
 func (o Operator) Remove(ctx context.Context, name string, builtOn bool) (*Lifted, error) {
+	if builtOn {
+		return o.remove(ctx, name, denylist.Copies, denylist.BuiltOn, denylist.Followed)
+	}
+	return o.remove(ctx, name, denylist.Copies, denylist.Followed)
+}
+
+// RemoveBuiltOn lifts the block of an image's descendants, and keeps that of the image.
+func (o Operator) RemoveBuiltOn(ctx context.Context, name string) (*Lifted, error) {
+	return o.remove(ctx, name, denylist.BuiltOn)
+}
+
+// remove lifts the entries of some kinds that name an image.
+func (o Operator) remove(ctx context.Context, name string, kinds ...denylist.Kind) (*Lifted, error) {
 	blocks, err := o.Images.Store.Blocks(store.IgnoreGaps(ctx)) // Damage must not prevent the change.
 	if err != nil {
 		return nil, err
@@ -126,15 +141,17 @@ func (o Operator) Remove(ctx context.Context, name string, builtOn bool) (*Lifte
 	}
 	var lifted, kept []denylist.Entry
 	for _, b := range blocks {
-		if b.IsRegistryWide() && b.Named() == image.Digest && (builtOn || !b.IsBuiltOn()) {
+		if b.Named() == image.Digest && slices.Contains(kinds, b.Kind()) {
 			lifted = append(lifted, b)
 		} else {
 			kept = append(kept, b)
 		}
 	}
 	result := &Lifted{Lifted: []Entry{}, Notices: overlaps(image.Digest, lifted, kept)}
-	if err := o.liftFollowed(ctx, image, followed, result); err != nil {
-		return nil, err
+	if slices.Contains(kinds, denylist.Followed) {
+		if err := o.liftFollowed(ctx, image, followed, result); err != nil {
+			return nil, err
+		}
 	}
 	if len(lifted)+len(result.Followed) == 0 {
 		why := append([]string{string(image.Digest) + " has no block of its own"}, result.Notices...)
@@ -182,6 +199,8 @@ func overlaps(d digest.Digest, lifted, kept []denylist.Entry) (notices []string)
 	for _, b := range kept {
 		var what string
 		switch digests := b.Digests(); {
+		case b.Image == denylist.ImageName(d):
+			what = "the image itself stays blocked"
 		case slices.Contains(digests, d):
 			what = "another block covers the image"
 		case b.IsBuiltOn() && b.Named() == d:
@@ -197,7 +216,7 @@ func overlaps(d digest.Digest, lifted, kept []denylist.Entry) (notices []string)
 }
 
 // resolve returns the digest that a user has named, with its repository if the name has one. An
-// abbreviated digest is completed from known, or from the repository's tags.
+// abbreviated digest is completed from known, and from the repository or else the search index.
 func (o Operator) resolve(ctx context.Context, name string, known []digest.Digest) (image images.ImageRef, err error) {
 	name = strings.TrimSpace(name)
 	image, err = ParseName(name)
@@ -230,6 +249,12 @@ func (o Operator) resolve(ctx context.Context, name string, known []digest.Diges
 		if err != nil {
 			return image, err
 		}
+	case imageadmin.IsShort(image.Digest) && o.Search != nil:
+		stored, err := o.Search.WithPrefix(ctx, image.Digest, o.mayPull)
+		if err != nil {
+			return image, err
+		}
+		known = append(known, stored...)
 	}
 	if imageadmin.IsShort(image.Digest) {
 		image.Digest, err = imageadmin.Expand(image.Digest, known)

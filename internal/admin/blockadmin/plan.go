@@ -46,44 +46,109 @@ func (o Operator) Plan(ctx context.Context, name string, builtOn bool) (*Plan, e
 	}
 
 	planned, after := denylist.New(p.blocks...), stored.With(p.blocks...)
-	covered := o.addImages(p, planned, uses)
+	covered := o.addImages(ctx, p, planned, uses)
 	p.noteEnvironments(covered)
-	o.noteSharedIndexes(p, covered, after)
-	o.noteGaps(p, uses)
-	o.noteRelatives(p, uses, after)
+	o.noteSharedIndexes(ctx, p, covered, after)
+	o.noteGaps(ctx, p, uses)
+	o.noteRelatives(ctx, p, uses, after)
 	o.noteDelays(ctx, p)
+	p.unmarkComplete(stored)
 	return p, nil
 }
 
-// planEntries sets p.blocks to the entries that fit into the list.
+// planEntries sets p.blocks to the entries that fit into the list. They are marked as incomplete
+// for now, so that the mark has room.
 func (o Operator) planEntries(ctx context.Context, p *Plan, uses *search.Uses, stored *denylist.List) error {
-	var ofCopies, ofBases []digest.Digest
+	ofCopies := o.readArtifacts(ctx, p, uses.Copies)
+	var ofBases []digest.Digest
 	for _, build := range o.readBuilds(ctx, p, uses.Copies) {
 		ofCopies = append(ofCopies, build.CopyFingerprint())
 		ofBases = append(ofBases, build.BaseFingerprint())
 	}
-	p.blocks = []denylist.Entry{{Image: denylist.ImageName(p.Digest), Parts: partsOf(p.Digest, uses.Copies, slices.Concat(uses.Platforms, ofCopies))}}
-	if p.BuiltOn {
-		if variants := o.unblocked(uses.Variants, stored); !variants.isEmpty() {
-			ofBases = nil
-			p.Problems = append(p.Problems, "later builds on the image are not refused, because they cannot be told apart from builds on these unblocked images: "+variants.String())
-		}
-		if parts := partsOf(p.Digest, uses.Descendants, ofBases); len(parts) > 0 {
-			p.blocks = append(p.blocks, denylist.Entry{Image: denylist.BuiltOnName(p.Digest), Parts: parts})
-		}
+	entry := func(name string, parts []digest.Digest) denylist.Entry {
+		return denylist.Entry{Image: name, Parts: append(parts, denylist.Incomplete)}
 	}
-	fitting, err := o.Images.Store.FittingBlocks(ctx, p.blocks)
-	switch {
-	case err != nil:
+	own := entry(denylist.ImageName(p.Digest), partsOf(p.Digest, uses.Copies, slices.Concat(uses.Platforms, ofCopies)))
+	fitting, err := o.Images.Store.FittingBlocks(ctx, []denylist.Entry{own})
+	if err != nil {
 		return err
-	case fitting == 0:
-		return imageadmin.Error{Kind: imageadmin.Refused, Err: images.ErrTooManyBlocks}
-	case fitting < len(p.blocks):
-		p.blocks = p.blocks[:fitting]
-		p.Problems = append(p.Problems, fmt.Sprintf("only the image is blocked, because the list of blocks has no room for the %d stored images that are built on it, or for later builds; "+
-			"lift old blocks, or purge the old ones among these images, and repeat the block", len(uses.Descendants)))
 	}
+	if fitting == 0 {
+		return imageadmin.Error{Kind: imageadmin.Refused, Err: images.ErrTooManyBlocks}
+	}
+	p.blocks = []denylist.Entry{own}
+	if !p.BuiltOn {
+		return nil
+	}
+
+	name := denylist.BuiltOnName(p.Digest)
+	ofBases = partsOf(p.Digest, nil, ofBases)
+	isNew := func(part digest.Digest) bool { return !slices.Contains(entryNamed(stored, name).Parts, part) }
+	if variants := o.unblocked(ctx, p, uses.Variants, stored); !variants.isEmpty() && slices.ContainsFunc(ofBases, isNew) {
+		ofBases = nil
+		p.Problems = append(p.Problems, "later builds on the image are not refused, because they cannot be told apart from builds on these unblocked images: "+variants.String())
+	}
+	all := partsOf(p.Digest, uses.Descendants, ofBases)
+	if len(all) == 0 {
+		return nil
+	}
+	// The fingerprints suffice, but the digests also work without reading a configuration.
+	for _, parts := range [][]digest.Digest{all, ofBases} {
+		blocks := []denylist.Entry{own, entry(name, parts)}
+		fitting, err := o.Images.Store.FittingBlocks(ctx, blocks)
+		if err != nil {
+			return err
+		}
+		if len(parts) == 0 || fitting < len(blocks) {
+			continue
+		}
+		p.blocks = blocks
+		p.refusesLaterBuilds = len(ofBases) > 0
+		if len(parts) < len(all) {
+			p.Warnings = append(p.Warnings, fmt.Sprintf("the list of blocks has no room for the digests of the %d stored images that are built on it, so they are refused only while their configurations can be read", len(uses.Descendants)))
+		}
+		return nil
+	}
+	p.Problems = append(p.Problems, "only the image is blocked, because the list of blocks has no room for the images that are built on it; lift old blocks, and repeat the block")
 	return nil
+}
+
+// entryNamed returns the zero value if l has no such entry.
+func entryNamed(l *denylist.List, name string) denylist.Entry {
+	for _, e := range l.Entries() {
+		if e.Image == name {
+			return e
+		}
+	}
+	return denylist.Entry{}
+}
+
+// unmarkComplete removes the mark from the entries that have no gaps. An entry that was complete
+// stays so, because a repetition keeps its parts.
+func (p *Plan) unmarkComplete(stored *denylist.List) {
+	for i, b := range p.blocks {
+		earlier := entryNamed(stored, b.Image)
+		wasComplete := earlier.Image != "" && !earlier.IsIncomplete()
+		if len(p.Problems) == 0 || wasComplete {
+			p.blocks[i].Parts = slices.DeleteFunc(b.Parts, func(part digest.Digest) bool { return part == denylist.Incomplete })
+		}
+	}
+}
+
+// readArtifacts returns the fingerprints of the copies that no configuration identifies.
+func (o Operator) readArtifacts(ctx context.Context, p *Plan, copies []search.UsedImage) (fingerprints []digest.Digest) {
+	for _, image := range copies {
+		if image.IsIndex || image.IsIdentifiedByConfig {
+			continue
+		}
+		m, err := o.Images.Store.ManifestEvenIfDeleted(ctx, image.Repository, image.Digest)
+		if err != nil {
+			p.Problems = append(p.Problems, fmt.Sprintf("later copies may be accepted, because the manifest %s cannot be read; repeat the block", image.Digest))
+			continue
+		}
+		fingerprints = append(fingerprints, denylist.ArtifactFingerprint(m.Document()))
+	}
+	return fingerprints
 }
 
 // readBuilds reads each configuration of the copies from one of the repositories that have it.
@@ -122,10 +187,20 @@ func partsOf(root digest.Digest, found []search.UsedImage, more []digest.Digest)
 	return slices.DeleteFunc(slices.Compact(parts), func(d digest.Digest) bool { return d == "" || d == root })
 }
 
+// refusing returns the entry of l that refuses a stored manifest outside the cache, or nil.
+func (o Operator) refusing(ctx context.Context, p *Plan, l *denylist.List, repository string, d digest.Digest) *denylist.Entry {
+	const unread = `some images cannot be read, so the block may cover more than is listed; see "status", and repeat the block`
+	e, err := o.Images.Store.Judge(l).OfDigest(ctx, denylist.Place{Repository: repository}, d)
+	if err != nil && !slices.Contains(p.Problems, unread) {
+		p.Problems = append(p.Problems, unread)
+	}
+	return e
+}
+
 // addImages lists and returns the found images that the planned entries refuse.
-func (o Operator) addImages(p *Plan, planned *denylist.List, uses *search.Uses) (covered []search.UsedImage) {
+func (o Operator) addImages(ctx context.Context, p *Plan, planned *denylist.List, uses *search.Uses) (covered []search.UsedImage) {
 	for _, image := range slices.Concat(uses.Copies, uses.Descendants, uses.Variants, uses.Similar) {
-		e := planned.Of(denylist.Place{}, image.Identity)
+		e := o.refusing(ctx, p, planned, image.Repository, image.Digest)
 		if e == nil {
 			continue
 		}
@@ -151,15 +226,17 @@ func (p *Plan) noteEnvironments(covered []search.UsedImage) {
 }
 
 // noteSharedIndexes names the indexes that lose some of their platforms.
-func (o Operator) noteSharedIndexes(p *Plan, covered []search.UsedImage, after *denylist.List) {
+func (o Operator) noteSharedIndexes(ctx context.Context, p *Plan, covered []search.UsedImage, after *denylist.List) {
 	var shared names
 	seen := make(map[string]bool)
 	for _, image := range covered {
 		for _, index := range image.Indexes {
 			key := images.Name(image.Repository, "", index.Digest)
-			id := denylist.Identity{Digests: []digest.Digest{index.Digest}, Platforms: index.Platforms}
-			if !seen[key] && !index.Deleted && after.Of(denylist.Place{}, id) == nil {
-				seen[key] = true
+			if seen[key] || index.Deleted {
+				continue
+			}
+			seen[key] = true
+			if o.refusing(ctx, p, after, image.Repository, index.Digest) == nil {
 				shared.add(nameOf(image.Repository, index.Tags, index.Digest), o.mayPull(image.Repository))
 			}
 		}
@@ -170,7 +247,7 @@ func (o Operator) noteSharedIndexes(p *Plan, covered []search.UsedImage, after *
 }
 
 // noteGaps says what the search could not examine.
-func (o Operator) noteGaps(p *Plan, uses *search.Uses) {
+func (o Operator) noteGaps(ctx context.Context, p *Plan, uses *search.Uses) {
 	var unsearched names
 	for _, repository := range uses.Unsearched {
 		unsearched.add(repository, o.mayPull(repository))
@@ -196,7 +273,9 @@ func (o Operator) noteGaps(p *Plan, uses *search.Uses) {
 			cmp.Or(platform.Platform, string(platform.Digest)), o.adviseFetch(platform.Repository, platform.Digest)))
 	}
 	own := denylist.New(p.blocks[0])
-	isCopy := func(image search.UsedImage) bool { return own.Of(denylist.Place{}, image.Identity) != nil }
+	isCopy := func(image search.UsedImage) bool {
+		return o.refusing(ctx, p, own, image.Repository, image.Digest) != nil
+	}
 	if i := slices.IndexFunc(uses.Unread, isCopy); i >= 0 {
 		image := uses.Unread[i]
 		*gaps = append(*gaps, fmt.Sprintf("the configuration of %s is not stored or is too large, so its converted copies and the images that are built on it are unknown%s",
@@ -213,27 +292,27 @@ func (o Operator) adviseFetch(repository string, d digest.Digest) string {
 }
 
 // noteRelatives names the images that may or may not be related to the blocked one.
-func (o Operator) noteRelatives(p *Plan, uses *search.Uses, after *denylist.List) {
+func (o Operator) noteRelatives(ctx context.Context, p *Plan, uses *search.Uses, after *denylist.List) {
 	note := func(notes *[]string, found names, text string) {
 		if !found.isEmpty() {
 			*notes = append(*notes, text+": "+found.String())
 		}
 	}
-	note(&p.Concerns, o.unblocked(uses.Supposed, nil), "these images are covered as copies, although they have other layers, and share only a configuration that cannot be read")
-	note(&p.Concerns, o.unblocked(uses.Variants, after),
+	note(&p.Concerns, o.unblocked(ctx, p, uses.Supposed, nil), "these images are covered as copies, although they have other layers, and share only a configuration that cannot be read")
+	note(&p.Concerns, o.unblocked(ctx, p, uses.Variants, after),
 		"these images have the same layers, but stay unblocked, because they have another entrypoint, command, environment, user, working directory, or platform, and may be the clean original")
 	if !p.BuiltOn {
-		note(&p.Warnings, o.unblocked(uses.Descendants, after), "these images are built on it, and are still served unless you include them")
+		note(&p.Warnings, o.unblocked(ctx, p, uses.Descendants, after), "these images are built on it, and are still served unless you include them")
 		return
 	}
-	note(&p.Concerns, o.unblocked(uses.Similar, after), "these images begin with the same layers, but stay unblocked, because their history differs")
-	note(&p.Warnings, o.unblocked(uses.Unread, after), "these images may be built on it, but their configuration is not stored or is too large")
+	note(&p.Concerns, o.unblocked(ctx, p, uses.Similar, after), "these images begin with the same layers, but stay unblocked, because their history differs")
+	note(&p.Warnings, o.unblocked(ctx, p, uses.Unread, after), "these images may be built on it, but their configuration is not stored or is too large")
 }
 
-// unblocked names the found images that no registry-wide entry of l refuses.
-func (o Operator) unblocked(found []search.UsedImage, l *denylist.List) (list names) {
+// unblocked names the found images that no entry of l refuses.
+func (o Operator) unblocked(ctx context.Context, p *Plan, found []search.UsedImage, l *denylist.List) (list names) {
 	for _, image := range found {
-		if l.Of(denylist.Place{}, image.Identity) == nil {
+		if o.refusing(ctx, p, l, image.Repository, image.Digest) == nil {
 			list.add(nameOf(image.Repository, image.Tags, image.Digest), o.mayPull(image.Repository))
 		}
 	}

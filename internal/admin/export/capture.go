@@ -43,9 +43,8 @@ type capture struct {
 	// omitted lists the blobs that were left out because an earlier export has them; see
 	// ExportOptions.Since.
 	omitted map[digest.Digest]bool
-	// blockable holds the digests by which a block can name an exported manifest. It is filled only
-	// in an export of named repositories.
-	blockable map[digest.Digest]bool
+	// blockable holds the exported manifests. It is filled only in an export of named repositories.
+	blockable []images.ImageRef
 }
 
 // manifestsAtOnce limits how many manifests of one repository are read concurrently.
@@ -95,7 +94,6 @@ func (ex *Exporter) retry(ctx context.Context, try func() error) error {
 
 func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []string, busy []images.BusyTagError) (_ *capture, err error) {
 	c := &capture{Exporter: ex, mirrored: make(map[string]bool), tagged: make(map[string][]ocilayout.Entry), omitted: make(map[digest.Digest]bool)}
-	c.blockable = make(map[digest.Digest]bool)
 	var gaps store.Gaps
 	if c.moment, err = ex.store.Snapshot(gaps.Tolerate(ctx), busy...); err != nil {
 		return nil, err
@@ -290,7 +288,7 @@ func (r *repositoryCapture) manifest(ctx context.Context, d digest.Digest) error
 		return err
 	}
 	r.progress.Manifests.Add(1)
-	r.noteBlockable(m)
+	r.noteBlockable(r.name, m.Digest)
 	if m.Origin != "" {
 		if err := r.state.Write(statefile.Line{Mirrored: &statefile.Mirrored{Repository: r.name, Digest: d, Origin: m.Origin}}); err != nil {
 			return err

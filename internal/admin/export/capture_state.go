@@ -114,32 +114,47 @@ func (c *capture) runningImages(ctx context.Context) error {
 	return err
 }
 
-func (c *capture) noteBlockable(m *images.Manifest) {
+func (c *capture) noteBlockable(repository string, d digest.Digest) {
 	if len(c.opt.Repositories) == 0 {
 		return
 	}
-	digests := []digest.Digest{m.Digest, digest.FromBytes(m.Content)}
-	if config := m.Document().Config; config != nil {
-		digests = append(digests, config.Digest)
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, d := range digests {
-		c.blockable[d] = true
+	c.blockable = append(c.blockable, images.ImageRef{Repository: repository, Digest: d})
+}
+
+// coveringBlocks returns the names of the entries that cover a manifest in c.blockable.
+func (c *capture) coveringBlocks(ctx context.Context, list []denylist.Entry) (map[string]bool, error) {
+	judge := c.store.Judge(denylist.New(list...))
+	names := make(map[string]bool)
+	for _, m := range c.blockable {
+		entries, err := judge.Covering(ctx, denylist.Place{Repository: m.Repository}, m.Digest)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range entries {
+			names[e.Image] = true
+		}
 	}
+	return names, nil
 }
 
 // blocks writes the blocks to the state file. An export of named repositories gets only their own.
 func (c *capture) blocks(ctx context.Context) error {
 	var list []denylist.Entry
+	var isCovering map[string]bool
 	err := c.retry(ctx, func() (err error) {
 		list, err = c.store.Blocks(ctx)
+		if err != nil {
+			return err
+		}
+		isCovering, err = c.coveringBlocks(ctx, list)
 		return err
 	})
 	for _, b := range list {
 		isExported := transfer.Within(b.Repository(), c.opt.Repositories)
 		if b.IsRegistryWide() && len(c.opt.Repositories) > 0 {
-			isExported = slices.ContainsFunc(b.Digests(), func(d digest.Digest) bool { return c.blockable[d] })
+			isExported = isCovering[b.Image]
 		}
 		if err == nil && isExported {
 			err = c.state.Write(statefile.Line{Blocked: (*statefile.Block)(&b)})

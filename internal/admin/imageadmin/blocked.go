@@ -19,7 +19,7 @@ func (o Operator) isBlocked(ctx context.Context, blocks *denylist.List, reposito
 		return false
 	}
 	// An unreadable image is judged by its digest, because it must stay in the lists.
-	e, _ := o.Store.Covering(ctx, blocks, denylist.Place{Repository: repository, Tag: tag, IsCached: o.IsCached(repository)}, d)
+	e, _ := o.Store.Judge(blocks).OfDigest(ctx, denylist.Place{Repository: repository, Tag: tag, IsCached: o.IsCached(repository)}, d)
 	return e != nil
 }
 

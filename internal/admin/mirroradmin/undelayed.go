@@ -60,8 +60,8 @@ func (o Operator) undelayed(ctx context.Context, waiting []delay.Image, planned 
 		if i.Skipped || seen[place] {
 			continue
 		}
-		ofServed, servedErr := o.Store.Covering(ctx, l, place, i.Served)
-		ofWaiting, waitingErr := o.Store.Covering(ctx, l, place, i.Digest)
+		ofServed, servedErr := o.Store.Judge(l).OfDigest(ctx, place, i.Served)
+		ofWaiting, waitingErr := o.Store.Judge(l).OfDigest(ctx, place, i.Digest)
 		if err := cmp.Or(servedErr, waitingErr); err != nil {
 			return nil, err
 		}

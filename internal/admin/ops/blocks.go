@@ -28,4 +28,6 @@ type AddBlockRequest struct {
 type RemoveBlockRequest struct {
 	Image   string `json:"image" param:"required"` // DIGEST, REPOSITORY:TAG, or REPOSITORY@DIGEST
 	BuiltOn bool   `json:"built_on,omitempty"`     // also lift the block of the images that are built on it
+	// Lift only the block of the images that are built on it, and keep that of the image.
+	OnlyBuiltOn bool `json:"only_built_on,omitempty"`
 }

@@ -39,7 +39,10 @@ func checkImage(cmd *cobra.Command, s *config.Settings, user policy.User, image 
 		if err := store.ReadDenylist(cmd.Context()); err != nil {
 			cli.PrintWarning(cmd, "the image may be blocked: "+err.Error())
 		}
-		verdict = pullrules.ExplainBlock(cmd.Context(), store, image, mirrored)
+		verdict, err = pullrules.ExplainBlock(cmd.Context(), store, image, mirrored)
+		if err != nil {
+			return target.AsProblem(err)
+		}
 		if verdict != nil {
 			return nil
 		}

@@ -22,8 +22,8 @@ func addCommand() *cobra.Command {
 		Short: "Refuse an image and its copies in every repository",
 		Long: `Refuse an image, its platforms, and their copies in every repository, to every client.
 IMAGE is a digest, an image ID, REPOSITORY:TAG, or REPOSITORY@DIGEST. Within ten seconds,
-pulls, pushes, copies, and undeletes fail with the reason, and so do later pushes of a
-converted or relabeled copy. Followers refuse the image from their next poll on. Nothing is
+pulls, pushes, copies, and undeletes fail with the reason, also for a converted or relabeled
+copy that arrives later. Followers refuse the image from their next poll on. Nothing is
 deleted, containers keep running, and you can push another image under the same tag. To undo
 the block, run "block rm".
 

@@ -153,6 +153,9 @@ func printList(w io.Writer, list *blockadmin.List) error {
 		if e.BuiltOn {
 			covers = "built on it"
 		}
+		if e.Incomplete {
+			covers += " (incomplete)"
+		}
 		rows = append(rows, []string{string(e.Digest), covers, e.Since.Format(time.RFC3339), e.By, e.Reason})
 	}
 	for _, e := range list.Followed {

@@ -116,12 +116,19 @@ func (e *Entry) Named() digest.Digest {
 
 // Digests returns all digests that the entry covers, without its fingerprints.
 func (e *Entry) Digests() []digest.Digest {
-	digests := slices.DeleteFunc(slices.Clone(e.Parts), isFingerprint)
+	digests := slices.DeleteFunc(slices.Clone(e.Parts), func(part digest.Digest) bool { return isFingerprint(part) || part == Incomplete })
 	if own := cmp.Or(e.Named(), e.Digest); own != "" && !e.IsBuiltOn() {
 		return slices.Insert(digests, 0, own)
 	}
 	return digests
 }
+
+// Incomplete is the part that marks an entry whose command could not find all that it should cover.
+// Like a fingerprint, it has the form of a digest, so that backups and earlier versions keep it.
+const Incomplete digest.Digest = "incomplete-v1:00000000000000000000000000000000"
+
+// IsIncomplete reports whether the entry has the part Incomplete.
+func (e *Entry) IsIncomplete() bool { return slices.Contains(e.Parts, Incomplete) }
 
 // String names what is blocked, for messages.
 func (e *Entry) String() string {

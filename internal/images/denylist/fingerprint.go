@@ -8,6 +8,9 @@ import (
 	"strings"
 
 	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 // Build holds what an image's configuration says about how the image was built. Unlike the
@@ -28,6 +31,9 @@ var emptyLayers = []digest.Digest{
 	"sha256:84ff92691f909a05b224e1c56abb4864f01b4f8e3c854e4bb4c7baf1d3f6d652",
 }
 
+// emptyGzipLayer is the digest of the compressed empty archive that Docker writes.
+const emptyGzipLayer = "sha256:4f4fb700ef54461cfa02571ae0db9a0dc1e0cdb5577484a6d75e68dc38e8acc1"
+
 // HasFiles reports whether any layer is not empty. Unrelated images have empty layers in common.
 func (b *Build) HasFiles() bool {
 	return slices.ContainsFunc(b.DiffIDs, func(id digest.Digest) bool { return !slices.Contains(emptyLayers, id) })
@@ -36,19 +42,49 @@ func (b *Build) HasFiles() bool {
 // A fingerprint has the form of a digest with an unknown algorithm. Earlier versions keep such a
 // part, and it matches nothing there. The hashes are stored, so they must never change.
 const (
-	copyPrefix = "copy-v1:" // followed by the hash of the whole Build
+	copyPrefix = "copy-v1:" // followed by the hash of a whole Build, or of an artifact
 	basePrefix = "base-v1:" // followed by the hashes of the layers and of the commands
-	hashDigits = 32
 )
 
+// prefixHash is the hash of the first items of a list.
+type prefixHash [16]byte
+
 // noCommands stands for the commands of an image without a history.
-var noCommands = strings.Repeat("0", hashDigits)
+var noCommands prefixHash
 
 func isFingerprint(part digest.Digest) bool {
 	return strings.HasPrefix(string(part), copyPrefix) || strings.HasPrefix(string(part), basePrefix)
 }
 
-// CopyFingerprint returns the part that covers the later copies of an image, or "" without files.
+// signatureTypes are parts of the media types of signatures and attestations.
+var signatureTypes = []string{"cosign", "sigstore", "notary", "in-toto", "dsse"}
+
+// ArtifactFingerprint returns the part that covers the manifests with the same type, configuration,
+// and layers, whatever their annotations. It returns "" without content, and for an attachment,
+// whose content may also be attached to other images.
+func ArtifactFingerprint(doc *db.Document) digest.Digest {
+	isSignature := func(layer v1.Descriptor) bool {
+		return slices.ContainsFunc(signatureTypes, func(t string) bool { return strings.Contains(layer.MediaType, t) })
+	}
+	hasContent := func(layer v1.Descriptor) bool {
+		return layer.Size > 0 && layer.Digest != v1.DescriptorEmptyJSON.Digest && layer.Digest != emptyGzipLayer && !slices.Contains(emptyLayers, layer.Digest)
+	}
+	if doc.Subject != "" || slices.ContainsFunc(doc.Layers, isSignature) || !slices.ContainsFunc(doc.Layers, hasContent) {
+		return ""
+	}
+	var config digest.Digest
+	if doc.Config != nil {
+		config = doc.Config.Digest
+	}
+	h := sha256.New()
+	fmt.Fprintf(h, "artifact %q %q", doc.ArtifactType, config)
+	for _, layer := range doc.Layers {
+		fmt.Fprintf(h, " %q", layer.Digest)
+	}
+	return digest.Digest(copyPrefix + hex.EncodeToString(h.Sum(nil)))
+}
+
+// CopyFingerprint returns the part that covers the copies of an image, or "" without files.
 func (b *Build) CopyFingerprint() digest.Digest {
 	if !b.HasFiles() {
 		return ""
@@ -57,7 +93,7 @@ func (b *Build) CopyFingerprint() digest.Digest {
 	return digest.Digest(copyPrefix + hex.EncodeToString(sum[:]))
 }
 
-// BaseFingerprint returns the part that covers the later builds on an image, or "" without files.
+// BaseFingerprint returns the part that covers the builds on an image, or "" without files.
 func (b *Build) BaseFingerprint() digest.Digest {
 	if !b.HasFiles() {
 		return ""
@@ -66,61 +102,79 @@ func (b *Build) BaseFingerprint() digest.Digest {
 	if len(b.Commands) > 0 {
 		commands = prefixHashes(b.Commands)[len(b.Commands)-1]
 	}
-	return digest.Digest(basePrefix + prefixHashes(b.DiffIDs)[len(b.DiffIDs)-1] + commands)
+	return digest.Digest(fmt.Sprintf("%s%x%x", basePrefix, prefixHashes(b.DiffIDs)[len(b.DiffIDs)-1], commands))
 }
 
 // prefixHashes returns a hash of each prefix of a list, from the shortest to the whole list.
-func prefixHashes[T ~string](list []T) (hashes []string) {
+func prefixHashes[T ~string](list []T) []prefixHash {
+	hashes := make([]prefixHash, len(list))
 	h := sha256.New()
-	for _, item := range list {
+	for i, item := range list {
 		fmt.Fprintf(h, "%d %s", len(item), item)
-		hashes = append(hashes, hex.EncodeToString(h.Sum(nil))[:hashDigits])
+		hashes[i] = prefixHash(h.Sum(nil))
 	}
 	return hashes
 }
 
+// Fingerprints holds all that a List needs to know of a Build. It is independent of the entries, so
+// it can be cached by the digest of the configuration.
+type Fingerprints struct {
+	asCopy           digest.Digest
+	layers, commands []prefixHash
+}
+
+// Fingerprints hashes the Build.
+func (b *Build) Fingerprints() *Fingerprints {
+	return &Fingerprints{asCopy: b.CopyFingerprint(), layers: prefixHashes(b.DiffIDs), commands: prefixHashes(b.Commands)}
+}
+
+// Size estimates the bytes that f takes in a cache.
+func (f *Fingerprints) Size() int {
+	const overhead = 300
+	return overhead + len(prefixHash{})*(len(f.layers)+len(f.commands))
+}
+
 // base is a BaseFingerprint without the hash of its layers.
 type base struct {
-	commands string
+	commands prefixHash
 	entry    *Entry
 }
 
 func (l *List) addFingerprints(e *Entry) {
 	for _, part := range e.Parts {
 		if strings.HasPrefix(string(part), copyPrefix) {
-			l.copies[part] = e
+			l.copies[part] = append(l.copies[part], e)
 		}
-		if hashes, ok := strings.CutPrefix(string(part), basePrefix); ok && len(hashes) == 2*hashDigits {
-			layers := hashes[:hashDigits]
-			l.bases[layers] = append(l.bases[layers], base{hashes[hashDigits:], e})
+		digits, isBase := strings.CutPrefix(string(part), basePrefix)
+		if !isBase {
+			continue
+		}
+		const size = len(prefixHash{})
+		if hashes, err := hex.DecodeString(digits); err == nil && len(hashes) == 2*size {
+			layers := prefixHash(hashes[:size])
+			l.bases[layers] = append(l.bases[layers], base{prefixHash(hashes[size:]), e})
 		}
 	}
 }
 
-// HasFingerprints reports whether OfBuild can refuse anything.
+// HasFingerprints reports whether an entry can cover a manifest whose digests it does not name.
 func (l *List) HasFingerprints() bool { return l != nil && len(l.copies)+len(l.bases) > 0 }
 
-// OfBuild returns the entry whose fingerprint matches a pushed image, or nil. An image extends a
-// base if it begins with the base's layers and commands, and has more of either. If one of them has
-// no history, only further layers count.
-func (l *List) OfBuild(b *Build) *Entry {
-	if !l.HasFingerprints() {
-		return nil
-	}
-	if e := l.copies[b.CopyFingerprint()]; e != nil {
-		return e
-	}
-	commands := prefixHashes(b.Commands)
-	for i, layers := range prefixHashes(b.DiffIDs) {
-		hasMoreLayers := i+1 < len(b.DiffIDs)
+// matching returns the entries of which an image is a copy, and then those whose base it extends.
+// An image extends a base if it begins with the base's layers and commands, and has more of either.
+// If one of them has no history, only further layers count.
+func (l *List) matching(f *Fingerprints) []*Entry {
+	entries := slices.Clone(l.copies[f.asCopy])
+	for i, layers := range f.layers {
+		hasMoreLayers := i+1 < len(f.layers)
 		for _, base := range l.bases[layers] {
-			last := slices.Index(commands, base.commands)
-			hasMoreCommands := last >= 0 && last+1 < len(commands)
-			mayBeginWithCommands := last >= 0 || len(commands) == 0 || base.commands == noCommands
+			last := slices.Index(f.commands, base.commands)
+			hasMoreCommands := last >= 0 && last+1 < len(f.commands)
+			mayBeginWithCommands := last >= 0 || len(f.commands) == 0 || base.commands == noCommands
 			if hasMoreCommands || (hasMoreLayers && mayBeginWithCommands) {
-				return base.entry
+				entries = append(entries, base.entry)
 			}
 		}
 	}
-	return nil
+	return entries
 }

@@ -2,13 +2,12 @@ package denylist
 
 import (
 	"cmp"
-	"hash/crc32"
 	"slices"
-	"sync/atomic"
+	"strings"
 
 	"github.com/opencontainers/go-digest"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
@@ -17,22 +16,26 @@ type List struct {
 	entries           []Entry
 	byName            map[string]*Entry // the cache's repositories, and its tags as REPOSITORY:TAG
 	byDigest          map[digest.Digest][]*Entry
-	algorithms        map[digest.Algorithm]bool // of the digests in byDigest
-	cacheRepositories map[string]bool           // those that an entry of the kind Cache names
-	copies            map[digest.Digest]*Entry  // by fingerprint
-	bases             map[string][]base         // by the hash of their layers
+	algorithms        map[digest.Algorithm]bool  // of the digests in byDigest
+	cacheRepositories map[string]bool            // those that an entry of the kind Cache names
+	copies            map[digest.Digest][]*Entry // by fingerprint
+	bases             map[prefixHash][]base      // by the hash of their layers
 
-	// unlisted is a direct-mapped cache of the manifests that have no digest in byDigest. It saves
-	// parsing them for each pull.
-	unlisted [4096]atomic.Pointer[digest.Digest]
+	// unlisted caches the manifests that no entry covers anywhere, by digest or by fingerprint. It
+	// saves reading and parsing them for each pull.
+	unlisted memo.Cache[digest.Digest, struct{}]
 }
+
+// maxUnlisted limits List.unlisted to about 12 MB.
+const maxUnlisted = 100_000
 
 // New returns the List of some entries.
 func New(entries ...Entry) *List {
 	l := &List{
 		entries: slices.Clone(entries), byName: make(map[string]*Entry), byDigest: make(map[digest.Digest][]*Entry), algorithms: make(map[digest.Algorithm]bool),
-		cacheRepositories: make(map[string]bool), copies: make(map[digest.Digest]*Entry), bases: make(map[string][]base),
+		cacheRepositories: make(map[string]bool), copies: make(map[digest.Digest][]*Entry), bases: make(map[prefixHash][]base),
 	}
+	l.unlisted.Capacity = maxUnlisted
 	for i := range l.entries {
 		l.add(&l.entries[i])
 	}
@@ -82,6 +85,8 @@ type Place struct {
 	Repository string // the name in the storage
 	Tag        string // "" for a request by digest
 	IsCached   bool   // the repository belongs to the cache
+	// OnlyRegistryWide ignores the entries that apply to this repository alone.
+	OnlyRegistryWide bool
 }
 
 // PlaceOf returns the Place of a stored manifest, for a caller that does not know which
@@ -94,22 +99,19 @@ func (e *Entry) appliesAt(p Place) bool {
 	if e.IsOfCache() {
 		return p.IsCached
 	}
-	return e.IsRegistryWide() || e.Repository() == p.Repository
+	return e.IsRegistryWide() || (e.Repository() == p.Repository && !p.OnlyRegistryWide)
 }
 
-// Identity holds the digests by which an entry can cover a manifest.
-type Identity struct {
-	Digests   []digest.Digest // of the manifest itself, one for each algorithm
-	Config    digest.Digest
-	Platforms []digest.Digest // of an index; see the function Platforms
+// identity holds the digests by which an entry can name a manifest.
+type identity struct {
+	digests []digest.Digest // of the manifest itself, one for each algorithm
+	config  digest.Digest
 }
 
-// Identify returns the Identity of a manifest.
-func (l *List) Identify(m *db.Manifest) Identity {
-	doc := m.Document()
-	id := Identity{Digests: l.DigestsOf(m), Platforms: Platforms(doc)}
+func (l *List) identify(m *db.Manifest, doc *db.Document) identity {
+	id := identity{digests: l.DigestsOf(m)}
 	if doc.Config != nil {
-		id.Config = doc.Config.Digest
+		id.config = doc.Config.Digest
 	}
 	return id
 }
@@ -126,9 +128,9 @@ func (l *List) DigestsOf(m *db.Manifest) []digest.Digest {
 	return digests
 }
 
-// Naming returns the entries that cover the place's repository or tag, a manifest's digest, or its
-// configuration. It ignores the platforms of an index.
-func (l *List) Naming(p Place, id Identity) (entries []*Entry) {
+// naming returns the entries that cover the place's repository or tag, a manifest's digest, or its
+// configuration.
+func (l *List) naming(p Place, id identity) (entries []*Entry) {
 	if l.IsEmpty() {
 		return nil
 	}
@@ -141,12 +143,12 @@ func (l *List) Naming(p Place, id Identity) (entries []*Entry) {
 	if p.Tag != "" {
 		add(l.byName[p.Repository+":"+p.Tag])
 	}
-	for _, d := range id.Digests {
+	for _, d := range id.digests {
 		for _, e := range l.byDigest[d] {
 			add(e)
 		}
 	}
-	for _, e := range l.byDigest[id.Config] {
+	for _, e := range l.byDigest[id.config] {
 		if e.IsRegistryWide() { // For the other kinds, the digest names a blob.
 			add(e)
 		}
@@ -157,42 +159,35 @@ func (l *List) Naming(p Place, id Identity) (entries []*Entry) {
 // OfName returns the entry that refuses a manifest whose content is unknown, or nil. Without
 // digests, it judges only the repository and the tag.
 func (l *List) OfName(p Place, digests ...digest.Digest) *Entry {
-	return l.Of(p, Identity{Digests: digests})
-}
-
-// Of returns the entry that refuses a manifest, or nil. An index is also refused if all of its
-// platforms are.
-func (l *List) Of(p Place, id Identity) *Entry {
-	if entries := l.Naming(p, id); len(entries) > 0 {
+	if entries := l.naming(p, identity{digests: digests}); len(entries) > 0 {
 		return entries[0]
 	}
-	isServed := func(platform digest.Digest) bool { return l.OfName(p, platform) == nil }
-	if len(id.Platforms) == 0 || slices.ContainsFunc(id.Platforms, isServed) {
-		return nil
-	}
-	return l.OfName(p, id.Platforms...)
+	return nil
 }
 
-// OfManifest is like Of, but takes the manifest itself.
-func (l *List) OfManifest(p Place, m *db.Manifest) *Entry {
-	if l.IsEmpty() {
-		return nil
-	}
-	slot := &l.unlisted[crc32.ChecksumIEEE([]byte(m.Digest))%uint32(len(l.unlisted))]
-	if d := slot.Load(); d != nil && *d == m.Digest {
-		return l.OfName(p)
-	}
-	id := l.Identify(m)
+// byDigestAlone returns the verdict for a manifest if that does not depend on its content.
+func (l *List) byDigestAlone(p Place, d digest.Digest) (e *Entry, isDecided bool) {
+	e = l.OfName(p, d)
+	return e, e != nil || l.IsEmpty() || l.isUnlisted(d)
+}
+
+func (l *List) isUnlisted(d digest.Digest) bool {
+	_, isUnlisted := l.unlisted.Get(d)
+	return isUnlisted
+}
+
+// noteIfUnlisted takes a manifest that neither a fingerprint nor its platforms can get refused.
+func (l *List) noteIfUnlisted(id identity) {
 	isListed := func(d digest.Digest) bool { return l.byDigest[d] != nil }
-	if !isListed(id.Config) && !slices.ContainsFunc(id.Digests, isListed) && !slices.ContainsFunc(id.Platforms, isListed) {
-		slot.Store(new(m.Digest))
+	if !isListed(id.config) && !slices.ContainsFunc(id.digests, isListed) {
+		// The digest may be a part of a request's URL, which the cache must not retain.
+		l.unlisted.Put(digest.Digest(strings.Clone(string(id.digests[0]))), struct{}{}, 1)
 	}
-	return l.Of(p, id)
 }
 
 // OfBlob returns the entry that refuses a blob, or nil. Only the kinds Cache and Purged hide blobs.
 func (l *List) OfBlob(p Place, d digest.Digest) *Entry {
-	for _, e := range l.Naming(p, Identity{Digests: []digest.Digest{d}}) {
+	for _, e := range l.naming(p, identity{digests: []digest.Digest{d}}) {
 		if e.IsOfCache() || e.Kind() == Purged {
 			return e
 		}
@@ -206,19 +201,4 @@ func Check(e *Entry) error {
 		return nil
 	}
 	return e.Refusal()
-}
-
-// Platforms returns the manifests that an index lists, except for BuildKit's attestations.
-func Platforms(index *db.Document) (platforms []digest.Digest) {
-	for _, d := range index.Manifests {
-		if db.IsManifestType(d.MediaType) && !isListedAsAttestation(d) {
-			platforms = append(platforms, d.Digest)
-		}
-	}
-	return platforms
-}
-
-// isListedAsAttestation also checks the platform, because runtimes ignore the annotation.
-func isListedAsAttestation(d v1.Descriptor) bool {
-	return d.Annotations["vnd.docker.reference.type"] == "attestation-manifest" && d.Platform != nil && d.Platform.OS == "unknown"
 }

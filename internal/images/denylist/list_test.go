@@ -15,33 +15,6 @@ func TestRefusalHasNoControlCharacters(t *testing.T) {
 	require.Equal(t, "app is blocked in this registry: one two [2J", e.Refusal().Message)
 }
 
-func TestWhereEachKindApplies(t *testing.T) {
-	d, other := digest.FromString("blocked"), digest.FromString("other")
-	places := map[string]Place{"own": {Repository: "app"}, "other": {Repository: "web"}, "cached": {Repository: "docker.io/web", IsCached: true}}
-	everywhere := []string{"cached", "other", "own"}
-	for _, c := range []struct {
-		entry                     Entry
-		manifests, configs, blobs []string
-	}{
-		{Entry{Image: "docker.io/app@" + string(d)}, []string{"cached"}, nil, []string{"cached"}},
-		{Entry{Image: ImageName(d)}, everywhere, everywhere, nil},
-		{Entry{Image: BuiltOnName(d)}, nil, nil, nil},
-		{Entry{Image: BuiltOnName(other), Parts: []digest.Digest{d}}, everywhere, everywhere, nil},
-		{Entry{Image: FollowedName("app", d)}, []string{"own"}, nil, nil},
-		{Entry{Image: PurgedName("app", d)}, []string{"own"}, nil, []string{"own"}},
-	} {
-		l := New(c.entry)
-		for name, p := range places {
-			what := c.entry.Image + " in the place " + name
-			require.Equal(t, slices.Contains(c.manifests, name), l.OfName(p, d) != nil, what)
-			require.Equal(t, slices.Contains(c.manifests, name), l.Of(p, Identity{Platforms: []digest.Digest{d}}) != nil, what)
-			require.Nil(t, l.Of(p, Identity{Platforms: []digest.Digest{d, digest.FromString("served")}}), what)
-			require.Equal(t, slices.Contains(c.configs, name), l.Of(p, Identity{Config: d}) != nil, what)
-			require.Equal(t, slices.Contains(c.blobs, name), l.OfBlob(p, d) != nil, what)
-		}
-	}
-}
-
 func TestFingerprintsAgreeWithTheirDefinition(t *testing.T) {
 	words := rapid.SampledFrom([]string{"a", "b"})
 	layers := rapid.SampledFrom([]digest.Digest{"sha256:a", "sha256:b", emptyLayers[1]})
@@ -56,13 +29,13 @@ func TestFingerprintsAgreeWithTheirDefinition(t *testing.T) {
 		copies := New(Entry{Image: ImageName("sha256:1"), Parts: []digest.Digest{blocked.CopyFingerprint()}})
 		builtOn := New(Entry{Image: BuiltOnName("sha256:1"), Parts: []digest.Digest{blocked.BaseFingerprint()}})
 		for _, b := range append(rapid.SliceOfN(builds, 20, 20).Draw(t, "pushed"), blocked) {
-			require.Equal(t, blocked.HasFiles() && fmt.Sprint(b) == fmt.Sprint(blocked), copies.OfBuild(b) != nil)
+			require.Equal(t, blocked.HasFiles() && fmt.Sprint(b) == fmt.Sprint(blocked), copies.matching(b.Fingerprints()) != nil)
 			hasMoreLayers := len(b.DiffIDs) > len(blocked.DiffIDs)
 			extends := hasMoreLayers
 			if len(b.Commands) > 0 && len(blocked.Commands) > 0 {
 				extends = hasPrefix(b.Commands, blocked.Commands) && (hasMoreLayers || len(b.Commands) > len(blocked.Commands))
 			}
-			require.Equal(t, blocked.HasFiles() && hasPrefix(b.DiffIDs, blocked.DiffIDs) && extends, builtOn.OfBuild(b) != nil)
+			require.Equal(t, blocked.HasFiles() && hasPrefix(b.DiffIDs, blocked.DiffIDs) && extends, builtOn.matching(b.Fingerprints()) != nil)
 		}
 	})
 }

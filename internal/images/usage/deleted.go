@@ -19,7 +19,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // DeletedImage describes one deletion that Undelete can reverse: a manifest with its tags, a single
@@ -353,8 +352,8 @@ func (f *deletedFinder) related(ctx context.Context, repository string, d digest
 // needsBlocked reports whether an undelete refuses a deleted manifest, because a block covers it,
 // or covers a deleted platform that it would have to restore.
 func (f *deletedFinder) needsBlocked(ctx context.Context, repository string, described *db.Manifest) (bool, error) {
-	e, err := f.images.Covering(ctx, f.blocks, f.blocks.PlaceOf(repository, described), described.Digest)
-	if err != nil && !kv.IsDamage(err) {
+	e, err := f.images.Judge(f.blocks).OfDigest(ctx, f.blocks.PlaceOf(repository, described), described.Digest)
+	if err != nil {
 		return false, err
 	}
 	if e != nil || f.blocks.IsEmpty() || !db.IsIndex(described.MediaType) {

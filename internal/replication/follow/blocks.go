@@ -1,7 +1,9 @@
 package follow
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"net/http"
 	"net/url"
@@ -18,6 +20,8 @@ import (
 
 // entriesPerRequest keeps the URL of a question about held blocks short.
 const entriesPerRequest = 100
+
+var errUnjudged = errors.New("the source cannot read some images at the moment; see its status")
 
 // blocksVersion changes whenever the source's answer about a repository's blocks may change what
 // this registry stores.
@@ -106,6 +110,10 @@ func (f *Follower) copyBlocksOf(ctx context.Context, repository string, held []i
 	if len(adopted)+len(lifted) > 0 {
 		f.opt.Logger.Info("the source's blocks have changed", "repository", repository, "blocked", len(adopted), "lifted", len(lifted))
 	}
+	if answer.Incomplete {
+		// Another entry may still cover a manifest that the source could not judge.
+		return cmp.Or(f.store.ChangeFollowedBlocks(ctx, adopted, nil), errUnjudged)
+	}
 	return f.store.ChangeFollowedBlocks(ctx, adopted, lifted)
 }
 
@@ -123,6 +131,7 @@ func (s *source) blocks(ctx context.Context, repository string, entries []string
 			return nil, errMalformed
 		}
 		all.Blocked = answer.Blocked
+		all.Incomplete = answer.Incomplete
 		maps.Copy(all.Lifted, answer.Lifted)
 		if len(entries) == 0 {
 			return all, nil

@@ -29,7 +29,7 @@ func (s *site) lift(m *images.Manifest) {
 func (s *site) refuses(repository string, m *images.Manifest) bool {
 	restarted := s.clock.open(s.t, s.disk)
 	require.NoError(s.t, restarted.ReadDenylist(s.t.Context()))
-	return restarted.Denylist(s.t.Context()).OfManifest(denylist.Place{Repository: repository}, m) != nil
+	return restarted.Denylist(s.t.Context()).OfName(denylist.Place{Repository: repository}, m.Digest) != nil
 }
 
 func keepsDeleted(o *follow.Options) { o.Deletions = false }

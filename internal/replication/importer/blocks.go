@@ -52,11 +52,16 @@ func (im *Importer) restoreBlock(ctx context.Context, b denylist.Entry) error {
 }
 
 // restoreBlocksOf restores the backup's blocks of a manifest, before the manifest is imported.
-func (im *Importer) restoreBlocksOf(ctx context.Context, m *images.Manifest) error {
-	if im.sourceBlocks.IsEmpty() {
-		return nil
+func (im *Importer) restoreBlocksOf(ctx context.Context, repository string, m *images.Manifest) error {
+	var blocks []*denylist.Entry
+	err := transfer.RetryStorage(ctx, func() (err error) {
+		blocks, err = im.target.Judge(im.sourceBlocks).CoveringManifest(ctx, denylist.Place{Repository: repository}, m)
+		return err
+	})
+	if err != nil {
+		return err
 	}
-	for _, b := range im.sourceBlocks.Naming(denylist.Place{}, im.sourceBlocks.Identify(m)) {
+	for _, b := range blocks {
 		if err := im.restoreBlock(ctx, *b); err != nil {
 			return err
 		}

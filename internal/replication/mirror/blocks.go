@@ -59,7 +59,7 @@ func (m *Mirror) blockedImage(ctx context.Context, repository, tag string, d dig
 	if err != nil {
 		return err
 	}
-	e, err := m.Covering(ctx, l, m.placeOf(repository, tag), d)
+	e, err := m.Judge(l).OfDigest(ctx, m.placeOf(repository, tag), d)
 	if err != nil { // The cache works without its storage.
 		m.logStorageError(err, images.ErrManifestUnknown)
 	}

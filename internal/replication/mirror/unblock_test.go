@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -94,8 +95,15 @@ func TestOverlappingBlocksRestoreInAnyOrder(t *testing.T) {
 				continue
 			}
 			require.NoError(t, s.Unblock(ctx, name.String()))
-			_, err = s.RestoreUnblocked(ctx, blocks[i])
+			done, err := s.RestoreUnblocked(ctx, blocks[i])
 			require.NoError(t, err)
+			wasCovered := func(image images.ImageRef) bool {
+				return denylist.New(blocks[i]).OfName(denylist.Place{Repository: image.Repository, IsCached: true}, image.Digest) != nil
+			}
+			for _, image := range cached {
+				mentions := strings.Count(strings.Join(done.Left, " "), image.String())
+				require.True(t, mentions == 0 || (mentions == 1 && wasCovered(image)), "after lifting %s: %v", name, done.Left)
+			}
 			blocks = slices.Delete(blocks, i, i+1)
 			for _, image := range cached {
 				_, err := s.Manifest(ctx, image.Repository, image.Digest)

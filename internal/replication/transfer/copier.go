@@ -63,8 +63,8 @@ type Options struct {
 	// Verify makes the Copier read and verify the source's manifests and blobs even if the target
 	// already has them.
 	Verify bool
-	// Prepare, if not nil, gets each manifest before its blobs are copied.
-	Prepare func(context.Context, *images.Manifest) error
+	// Prepare, if not nil, gets each manifest after its blobs are copied, and before it is stored.
+	Prepare func(ctx context.Context, repository string, m *images.Manifest) error
 	// Reuse selects the repositories of the target from which the Copier may mount an existing blob
 	// instead of downloading it. If Reuse is nil, all repositories are selected, which is safe only
 	// with a trusted source. An untrusted source could list the digest of a private blob in a

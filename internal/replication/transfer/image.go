@@ -161,11 +161,6 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	if err := RetryStorage(ctx, func() error { return im.copier.gate.CheckBlocks(ctx, im.to, arriving) }); err != nil {
 		return err
 	}
-	if opt.Prepare != nil {
-		if err := opt.Prepare(ctx, arriving); err != nil {
-			return err
-		}
-	}
 	// The blobs are checked even if the target already has the manifest, because they may have been
 	// lost. In that case, skip optional blobs, such as foreign layers. The source may never have
 	// had them, and every run would request them again.
@@ -178,6 +173,11 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	}
 	if err := im.copyBlobs(ctx, d, references, searches); err != nil {
 		return err
+	}
+	if opt.Prepare != nil {
+		if err := opt.Prepare(ctx, im.to, arriving); err != nil {
+			return err
+		}
 	}
 	if depth == 0 {
 		release, err := im.admitIndex(ctx, d, references)

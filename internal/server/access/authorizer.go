@@ -205,6 +205,7 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 	if isForRepository(access) && strings.Contains(r.URL.Path, "/manifests/") && !s.inProcess {
 		_, grant.Pusher = a.May(s.Identity, cmp.Or(access[0].FullName, access[0].Name), policy.Push)
 		grant.PushCheck = isPushCheck(r, s, access[0])
+		grant.HasScopes = s.token
 	}
 	if r.Method == http.MethodPut || r.Method == http.MethodDelete {
 		_, grant.Admin = a.May(s.Identity, "", policy.Admin)

@@ -218,6 +218,9 @@ type Grant struct {
 	Pusher bool
 	// PushCheck is true for a HEAD of a manifest with a bearer token that also asked for push.
 	PushCheck bool
+	// HasScopes is true if the client has sent a bearer token that states what it has asked for. It
+	// is set only in requests for manifests.
+	HasScopes bool
 	// Admin is true if the user has the admin permission. It is set only for PUT and DELETE.
 	Admin bool
 	// Groups lists the user's groups at an OIDC issuer.

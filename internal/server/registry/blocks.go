@@ -1,11 +1,16 @@
 package registry
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"net/http"
 
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
@@ -39,7 +44,10 @@ func (h *Registry) checkDenylist(r *http.Request, p api.Pull) error {
 		return nil
 	}
 	place := h.placeOf(p.Repository, p.Tag)
-	block := l.OfManifest(place, p.Manifest)
+	block, err := h.judgeFor(l, place, p).OfManifest(r.Context(), place, p.Manifest)
+	if err != nil {
+		return h.unjudged(r.Context(), p, err)
+	}
 	if block == nil {
 		return nil
 	}
@@ -47,9 +55,34 @@ func (h *Registry) checkDenylist(r *http.Request, p api.Pull) error {
 	h.log.Warn("a block has refused a pull", "block", block.Image, "repository", p.Repository, "tag", p.Tag, "digest", p.Manifest.Digest, "user", p.Grant.User)
 	mayPush := (p.Grant.Pusher || h.Authorizer == nil) && !place.IsCached
 	if mayPush && r.Method == http.MethodHead && p.Tag != "" {
-		return hiddenTag{block.Refusal()}
+		return hiddenManifest{block.Refusal()}
 	}
 	return block.Refusal()
+}
+
+// judgeFor returns the judge of a pull. In the cache, it fetches an image's configuration, which
+// the client has not requested yet. It fetches nothing for the platforms of an index.
+func (h *Registry) judgeFor(l *denylist.List, place denylist.Place, p api.Pull) denylist.Judge {
+	if !place.IsCached || db.IsIndex(p.Manifest.MediaType) {
+		return h.Images.Judge(l)
+	}
+	return h.Images.JudgeFetching(l, func(ctx context.Context, _ string, config v1.Descriptor) (*images.Blob, error) {
+		request := images.BlobRequest{Repository: p.Repository, Digest: config.Digest, WillRead: config.Size <= images.MaxConfigBytes}
+		blob, err := h.served.RequestBlob(ctx, request)
+		if errors.Is(err, images.ErrDenied) { // The client cannot get the configuration either.
+			return nil, images.ErrBlobUnknown
+		}
+		return blob, err
+	})
+}
+
+// unjudged returns the answer to a pull whose image cannot be compared with the blocks right now.
+func (h *Registry) unjudged(ctx context.Context, p api.Pull, err error) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	h.log.Warn("cannot check whether an image is blocked", "repository", p.Repository, "digest", p.Manifest.Digest, "error", err)
+	return api.Unavailable("cannot check whether the image is blocked: "+cmp.Or(unavailable(err), "its configuration cannot be read at the moment"), nil)
 }
 
 // placeOf takes a repository's name in a request.
@@ -57,11 +90,11 @@ func (h *Registry) placeOf(repository, tag string) denylist.Place {
 	return denylist.Place{Repository: h.storedName(repository), Tag: tag, IsCached: h.isMirrored(repository)}
 }
 
-// hiddenTag is a refusal with status 404. BuildKit and containerd request a tag before they push to
-// it, and give up after a 403, so they could never replace a blocked image.
-type hiddenTag struct{ error }
+// hiddenManifest is a refusal with status 404. BuildKit and containerd request a manifest before
+// they push it, and give up after a 403, so they could never replace a refused image.
+type hiddenManifest struct{ error }
 
-func (e hiddenTag) Unwrap() []error { return []error{e.error, images.ErrTagUnknown} }
+func (e hiddenManifest) Unwrap() []error { return []error{e.error, images.ErrManifestUnknown} }
 
 // followable tells the Store which repositories are cached, where further entries apply.
 type followable struct {

@@ -73,7 +73,7 @@ func (h *Registry) checkPull(log *slog.Logger) func(*http.Request, api.Pull) err
 		// Do not apply pull rules to the reads that a client makes as part of a push, because a new
 		// image cannot have a signature or a scan result yet. Such a client sends a HEAD request
 		// for the manifest before the push, and may read the manifest back afterwards.
-		if mayPush && (r.Method == http.MethodHead || isReadBack(r, p)) {
+		if mayPush && (p.Grant.PushCheck || isReadBack(r, p)) {
 			return nil
 		}
 		pull, violations := h.judge(r.Context(), pullrules.Pull{
@@ -89,6 +89,15 @@ func (h *Registry) checkPull(log *slog.Logger) func(*http.Request, api.Pull) err
 			return nil
 		}
 		v := violations[0]
+		unscanned := pullrules.AwaitedScans(violations)
+		hasQuorum := kv.StaleReadsOf(r.Context()).Used() == nil
+		// Without a token's scopes, the HEAD of a push looks like that of a pull. A push goes on
+		// after a 404, but not after a 403 or 503, and it must not wait for a scan.
+		mayBeginPush := mayPush && r.Method == http.MethodHead && !p.Grant.HasScopes
+		isFinal := v.Status == pullrules.Refused && len(unscanned) == 0 && hasQuorum
+		if mayBeginPush && !isFinal {
+			return nil
+		}
 		// Before refusing an anonymous client, ask it to log in with a WWW-Authenticate challenge.
 		// Many clients send their credentials only after a challenge, and a pull from a public
 		// repository normally triggers no challenge. Without this step, the registry would never
@@ -114,8 +123,9 @@ func (h *Registry) checkPull(log *slog.Logger) func(*http.Request, api.Pull) err
 			log.Warn("a pull rule has refused a pull", attrs...)
 			return pullRefusal(r.Context(), v)
 		}
-		unscanned := pullrules.AwaitedScans(violations)
-		hasQuorum := kv.StaleReadsOf(r.Context()).Used() == nil
+		if mayBeginPush {
+			return hiddenManifest{refuse()}
+		}
 		if p.MayHold && len(unscanned) > 0 && hasQuorum {
 			return h.holdForScan(r, pull.Repository, unscanned, refuse)
 		}

@@ -87,6 +87,7 @@ type Registry struct {
 	// finishTrail stops the trail's maintenance, and uploads the rest. It is nil without Trail.
 	finishTrail func(context.Context) error
 
+	served   api.ImageStore // Images, or the cache on top of it
 	hooks    Hooks
 	unlinked unlinked
 	closers  []func()
@@ -146,7 +147,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	h.Collector = gc.New(h.Images, h.collectOptions(keeper))
 	h.Tokens.PauseCleanupWhile(h.Collector.Clock().IsPaused)
 	h.PullRules = h.newPullRules(parts.Trust)
-	served, err := h.openMirror(s, parts, opened, log)
+	h.served, err = h.openMirror(s, parts, opened, log)
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +162,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	}
 	h.PullCounts = pullcounts.New(h.Images)
 	h.closers = append(h.closers, h.PullCounts.Start())
-	h.API = ready.Gate(api.New(served, h.apiOptions(s, parts, log)), ready.RequireTrustedClock(h.Collector.Clock()))
+	h.API = ready.Gate(api.New(h.served, h.apiOptions(s, parts, log)), ready.RequireTrustedClock(h.Collector.Clock()))
 	h.compatible = ready.RequireCompatible(h.checkCompatibility, log)
 	checking := ready.TolerateStale(ctx, &s.Storage)
 	if err := h.checkCompatibility(checking); ready.IsIncompatible(err) {

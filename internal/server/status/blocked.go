@@ -70,11 +70,11 @@ func (m *Monitor) blockedRunningProblems(ctx context.Context, blocks *denylist.L
 		if place.IsCached && m.cacheProber().CheckBlocked(ctx, images.ImageRef{Repository: image.Repository, Tag: tag, Digest: d}) != nil {
 			continue // runningProblems reports that the cache cannot serve it.
 		}
-		id, err := m.identify(ctx, blocks, image)
+		block, err := m.blockOf(ctx, blocks, place, d)
 		if err != nil {
 			return nil, err
 		}
-		if blocks.Of(place, id) != nil || blocks.OfName(place, id.Platforms...) != nil {
+		if block != nil {
 			blocked = append(blocked, fmt.Sprintf("%s (in %s)", image, problem.Examples(l.Where(image.Repository, image.Reference))))
 		}
 	}
@@ -85,22 +85,24 @@ func (m *Monitor) blockedRunningProblems(ctx context.Context, blocks *denylist.L
 		`Deploy another image and report again. If the block is a mistake, find it with "block list", and lift it.`)}, nil
 }
 
-// identify returns only the digest of an image that is missing or damaged.
-func (m *Monitor) identify(ctx context.Context, blocks *denylist.List, image running.Image) (_ denylist.Identity, err error) {
-	tag, d := image.Split()
+// blockOf returns the entry that refuses the place's tag or else the digest d, or one of that
+// image's platforms.
+func (m *Monitor) blockOf(ctx context.Context, blocks *denylist.List, place denylist.Place, d digest.Digest) (_ *denylist.Entry, err error) {
+	store := m.registry.Images
 	var manifest *images.Manifest
-	if tag != "" {
-		manifest, err = m.registry.Images.Tagged(ctx, image.Repository, tag)
+	if place.Tag != "" {
+		manifest, err = store.Tagged(ctx, place.Repository, place.Tag)
 	} else {
-		manifest, err = m.registry.Images.ManifestEvenIfDeleted(ctx, image.Repository, d)
+		manifest, err = store.ManifestEvenIfDeleted(ctx, place.Repository, d)
 	}
 	switch {
-	case err == nil:
-		return blocks.Identify(manifest), nil
 	case errors.Is(err, images.ErrManifestUnknown), errors.Is(err, images.ErrTagUnknown), images.IsLost(err):
-		return denylist.Identity{Digests: []digest.Digest{d}}, nil
+		return blocks.OfName(place, d), nil
+	case err != nil:
+		return nil, err
 	}
-	return denylist.Identity{}, err
+	block, _, err := store.Judge(blocks).OfManifestOrPlatform(ctx, place, manifest)
+	return block, err
 }
 
 func (m *Monitor) cacheProber() mirror.Prober {

@@ -1,8 +1,10 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -37,7 +39,8 @@ func (h *Handler) blockOperator(r *route.Request) blockadmin.Operator {
 // BlockedImages is the page that lists the blocks.
 type BlockedImages struct {
 	blockadmin.List
-	Draft string `json:"-"` // the image with which the form of the cache is filled in
+	Draft        string `json:"-"` // the image with which the form of the cache is filled in
+	HasCachePage bool   `json:"-"`
 
 	names map[digest.Digest]images.ImageRef
 }
@@ -68,7 +71,7 @@ func (h *Handler) blocked(r *route.Request) (*route.Page, error) {
 			list.Blocked[i].By = ""
 		}
 	}
-	v := &BlockedImages{List: *list, Draft: r.Query("image")}
+	v := &BlockedImages{List: *list, Draft: r.Query("image"), HasCachePage: h.offersCache(r.Viewer)}
 	if len(list.Images) > 0 && !r.WantsJSON() {
 		var digests []digest.Digest
 		for _, e := range list.Images {
@@ -124,22 +127,33 @@ func (h *Handler) addBlock(r *route.Request, request ops.AddBlockRequest) (*rout
 	if err != nil {
 		return nil, explainBlockError(err)
 	}
-	return confirm(h, r, "blocked", withWarnings("Blocked "+string(done.Digest), done.Problems), done), nil
+	if len(done.Problems) > 0 && !r.WantsJSON() {
+		text := withWarnings("The block of "+string(done.Digest)+" is incomplete", done.Problems)
+		return &route.Reply[*blockadmin.Plan]{Result: done, Page: h.redirect(r.Context(), "blocked", url.Values{"done": {doneFailure}, "text": {text}})}, nil
+	}
+	return confirm(h, r, "blocked", "Blocked "+string(done.Digest)+".", done), nil
 }
 
 func (h *Handler) removeBlock(r *route.Request, request ops.RemoveBlockRequest) (*route.Reply[*blockadmin.Lifted], error) {
 	if err := checkBlockChange(r, blockadmin.ActionRemove, request.Image); err != nil {
 		return nil, err
 	}
-	done, err := h.blockOperator(r).Remove(r.Context(), request.Image, request.BuiltOn)
+	var done *blockadmin.Lifted
+	var err error
+	if request.OnlyBuiltOn {
+		done, err = h.blockOperator(r).RemoveBuiltOn(r.Context(), request.Image)
+	} else {
+		done, err = h.blockOperator(r).Remove(r.Context(), request.Image, request.BuiltOn)
+	}
 	if err != nil {
 		return nil, explainBlockError(err)
 	}
-	lifted := request.Image
-	if len(done.Lifted) > 0 {
-		lifted = done.Lifted[0].String()
+	var lifted []string
+	for _, e := range done.Lifted {
+		lifted = append(lifted, e.String())
 	}
-	return confirm(h, r, "blocked", withWarnings("Lifted the block of "+lifted, done.Notices), done), nil
+	message := "Lifted the block of " + cmp.Or(strings.Join(lifted, ", and that of "), request.Image)
+	return confirm(h, r, "blocked", withWarnings(message, done.Notices), done), nil
 }
 
 // BlockNotice says why an image is blocked.
@@ -158,13 +172,17 @@ func (h *Handler) denylist(ctx context.Context) *denylist.List {
 	return h.opt.Mirror.Store.Denylist(ctx)
 }
 
+func (h *Handler) judge(ctx context.Context) denylist.Judge {
+	return h.opt.Mirror.Store.Judge(h.denylist(ctx))
+}
+
 func (h *Handler) placeOf(repository, tag string) denylist.Place {
 	return denylist.Place{Repository: repository, Tag: tag, IsCached: isCached(h.opt.Mirror.Cache, repository)}
 }
 
 // blockOf returns the entry that refuses an image, which may be deleted, or nil.
 func (h *Handler) blockOf(ctx context.Context, image imageRef) (*denylist.Entry, error) {
-	return h.opt.Mirror.Store.Covering(ctx, h.denylist(ctx), h.placeOf(image.repository, image.tag), image.digest)
+	return h.judge(ctx).OfDigest(ctx, h.placeOf(image.repository, image.tag), image.digest)
 }
 
 // noticeFor returns the notice for an image that is blocked or has a blocked platform, or nil.
@@ -181,14 +199,8 @@ func (h *Handler) noticeFor(ctx context.Context, viewer *access.Viewer, image im
 	if err != nil {
 		return nil, err
 	}
-	return noticeIn(viewer, l, place, l.Identify(m)), nil
-}
-
-func noticeIn(viewer *access.Viewer, l *denylist.List, place denylist.Place, id denylist.Identity) *BlockNotice {
-	if e := l.Of(place, id); e != nil {
-		return noticeOf(viewer, e, false)
-	}
-	return noticeOf(viewer, l.OfName(place, id.Platforms...), true)
+	e, isPartial, err := h.judge(ctx).OfManifestOrPlatform(ctx, place, m)
+	return noticeOf(viewer, e, isPartial), err
 }
 
 // noticeOf describes an entry, which may be nil. An entry of the cache keeps its name and reason
@@ -261,10 +273,20 @@ func (h *Handler) blockNotices(r *route.Request) (notices []*BlockNotice) {
 // IsBlocked reports whether the page's own image is refused entirely.
 func (f *frame) IsBlocked() bool { return len(f.Blocks) > 0 && !f.Blocks[0].Partial }
 
+// cacheBlocksOf returns the cache's blocks that name a repository. They have removed their images,
+// so no tag shows them.
+func (h *Handler) cacheBlocksOf(ctx context.Context, viewer *access.Viewer, repository string) (notices []*BlockNotice) {
+	for _, e := range h.denylist(ctx).Entries() {
+		if e.IsOfCache() && e.Repository() == repository {
+			notices = append(notices, noticeOf(viewer, &e, false))
+		}
+	}
+	return notices
+}
+
 // explainEmptied replaces the error for a missing repository if blocks have removed its images.
-func (h *Handler) explainEmptied(ctx context.Context, repository string, err error) error {
-	isOwn := func(e denylist.Entry) bool { return e.IsOfCache() && e.Repository() == repository }
-	if errors.Is(err, images.ErrNameUnknown) && slices.ContainsFunc(h.denylist(ctx).Entries(), isOwn) {
+func (h *Handler) explainEmptied(r *route.Request, repository string, err error) error {
+	if errors.Is(err, images.ErrNameUnknown) && len(h.cacheBlocksOf(r.Context(), r.Viewer, repository)) > 0 {
 		return route.NotFound("The cache has no images of this repository. The Blocked images page lists those that it refuses to fetch.")
 	}
 	return err

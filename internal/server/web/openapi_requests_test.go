@@ -117,7 +117,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/dismiss":                {`{"id": "backup-dropped:5f0c9a4e", "undo": true}`},
 
 		"/ui/block/add":      {`{"image": "team/app:1", "reason": "a worm", "built_on": true, "yes": true}`},
-		"/ui/block/rm":       {`{"image": "team/app:1", "built_on": true}`},
+		"/ui/block/rm":       {`{"image": "team/app:1", "built_on": true, "only_built_on": false}`},
 		"/ui/mirror/block":   {`{"image": "docker.io/library/app:1", "reason": "CVE-1", "yes": true, "dry_run": false}`},
 		"/ui/mirror/unblock": {`{"image": "docker.io/library/app:1"}`},
 		"/ui/mirror/release": {`{"image": "docker.io/library/app:1"}`},

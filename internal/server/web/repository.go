@@ -59,6 +59,8 @@ type RepositoryPage struct {
 	// serve yet, because the configured delay has not passed. It is left out of the JSON document,
 	// because scripts can request /ui/waiting.
 	Waiting WaitingImages `json:"-"`
+	// CacheBlocks lists the tags and digests that the cache refuses to fetch.
+	CacheBlocks []*BlockNotice `json:"-"`
 	// Untagged takes the place of the tags if there are none.
 	Untagged *UntaggedPage `json:"-"`
 	// Readme belongs to the tag ReadmeOf, which Command pulls.
@@ -138,10 +140,11 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 	v := &RepositoryPage{Name: name, Search: h.tagFilter(r, name, r.Query("q")), Images: []TagLine{}, MayDelete: r.Viewer.MayDelete(name)}
 	v.Public = h.isPublic(r.Viewer, name)
 	v.Internal = h.accessRules().IsOpenToLogins(r.Viewer.User.TeamSource, name)
+	v.CacheBlocks = h.cacheBlocksOf(r.Context(), r.Viewer, name)
 	v.Order = requestedOrder(r, "pushed", "version")
 	tags, err := h.opt.Images.TagList(r.Context(), name)
 	if err != nil {
-		return nil, h.explainEmptied(r.Context(), name, err)
+		return nil, h.explainEmptied(r, name, err)
 	}
 	signatures := signatureTags(tags)
 	if tags, err = h.shownTags(r.Context(), name, tags); err != nil {

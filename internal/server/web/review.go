@@ -136,7 +136,11 @@ func (h *Handler) explainPull(r *route.Request, user policy.User, repository, re
 			return pullrules.Blocked(err), nil
 		}
 	}
-	if verdict := pullrules.ExplainBlock(r.Context(), h.opt.Mirror.Store, image, isCached(h.opt.Mirror.Cache, repository)); verdict != nil {
+	verdict, err := pullrules.ExplainBlock(r.Context(), h.opt.Mirror.Store, image, isCached(h.opt.Mirror.Cache, repository))
+	if err != nil {
+		return nil, err
+	}
+	if verdict != nil {
 		return verdict, nil
 	}
 	pull := pullrules.Pull{Repository: repository, User: user, MayPush: allows(policy.Push), MayScan: allows(policy.Scan)}

@@ -137,7 +137,12 @@ func (h *Handler) pullFault(ctx context.Context, reference string) (string, erro
 		return "not in this registry", nil
 	case err != nil:
 		return "", err
-	case h.denylist(ctx).OfManifest(h.placeOf(repository, tag), pull.Manifest) != nil:
+	}
+	block, err := h.judge(ctx).OfManifest(ctx, h.placeOf(repository, tag), pull.Manifest)
+	switch {
+	case err != nil:
+		return "", err
+	case block != nil:
 		return "blocked", nil
 	case !h.hasPullRules():
 		return "", nil

@@ -43,10 +43,10 @@ func pulledManifest(ctx context.Context, store *images.Store, image images.Image
 }
 
 // ExplainBlock returns the verdict for an image that the store's Denylist refuses, or else nil.
-func ExplainBlock(ctx context.Context, store *images.Store, image images.ImageRef, isCached bool) *PullVerdict {
+func ExplainBlock(ctx context.Context, store *images.Store, image images.ImageRef, isCached bool) (*PullVerdict, error) {
 	blocks := store.Denylist(ctx)
 	if blocks.IsEmpty() {
-		return nil
+		return nil, nil
 	}
 	place := denylist.Place{Repository: image.Repository, IsCached: isCached}
 	if image.Digest == "" {
@@ -54,12 +54,15 @@ func ExplainBlock(ctx context.Context, store *images.Store, image images.ImageRe
 	}
 	e := blocks.OfName(place, image.Digest)
 	if m, err := pulledManifest(ctx, store, image); err == nil { // Explain reports the error.
-		e = blocks.OfManifest(place, m)
+		e, err = store.Judge(blocks).OfManifest(ctx, place, m)
+		if err != nil {
+			return nil, err
+		}
 	}
 	if e == nil {
-		return nil
+		return nil, nil
 	}
-	return Blocked(e.Refusal())
+	return Blocked(e.Refusal()), nil
 }
 
 // Blocked returns the verdict for a block's refusal.

@@ -32,7 +32,7 @@ func (x *Index) Backlog(ctx context.Context, visible func(repository string) boo
 			b.LastAttempt = at.Time()
 		}
 		isDueAt := func(t time.Time) bool { return m.isDue(t, 0, used) || x.expiresSoon(f, t) }
-		if !isDueAt(now) {
+		if !isDueAt(now) || x.isBlocked(ctx, f) {
 			return
 		}
 		b.Due++

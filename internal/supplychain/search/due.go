@@ -80,6 +80,13 @@ func (x *Index) Due(ctx context.Context, visible func(repository string) bool, m
 	if err != nil {
 		return nil, err
 	}
+	// Only these few images are judged, because that may read their manifests and configurations.
+	due = slices.DeleteFunc(due, func(c candidate) bool { return x.isBlocked(ctx, c.found) })
+	isDue := make(map[digest.Digest]bool, len(due))
+	for _, c := range due {
+		isDue[c.manifest.digest] = true
+	}
+	joiners = slices.DeleteFunc(joiners, func(f found) bool { return !isDue[f.manifest.digest] || x.isBlocked(ctx, f) })
 	slices.SortFunc(due, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(a.manifest.scan.attempted, b.manifest.scan.attempted), cmp.Compare(a.urgency, b.urgency), cmp.Compare(b.manifest.pushed, a.manifest.pushed))
 	})
@@ -179,14 +186,13 @@ func (a activity) runs(m *manifest) bool {
 	return a.running.Protects(a.repository, string(m.digest)) || slices.ContainsFunc(m.tags, func(t *tag) bool { return a.running.Protects(a.repository, t.name) })
 }
 
-// eachImage calls f for each single-platform container image in the view v, except for blocked
-// ones, which no scanner can pull. It also passes f the activity of the image's repository.
+// eachImage calls f for each single-platform container image in the view v. It also passes f the
+// activity of the image's repository.
 func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used activity)) error {
 	environments, err := running.Read(ctx, x.images)
 	if err != nil {
 		return err
 	}
-	blocks := x.images.Denylist(ctx)
 	for batch := range slices.Chunk(v.repositories, listBatch) {
 		keys := make([]string, len(batch))
 		for i, r := range batch {
@@ -197,16 +203,22 @@ func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used
 			return err
 		}
 		for i, r := range batch {
-			place := denylist.Place{Repository: r.name, IsCached: x.opt.Mirrored(r.name)}
 			for j := range r.manifests {
 				m := &r.manifests[j]
-				if m.isImage && blocks.Of(place, denylist.Identity{Digests: []digest.Digest{m.digest}, Config: m.configDigest}) == nil {
+				if m.isImage {
 					f(found{repository: r, manifest: m}, activity{r.name, pulled[i], environments})
 				}
 			}
 		}
 	}
 	return nil
+}
+
+// isBlocked reports whether a block refuses an image, which no scanner can then pull.
+func (x *Index) isBlocked(ctx context.Context, f found) bool {
+	place := denylist.Place{Repository: f.repository.name, IsCached: x.opt.Mirrored(f.repository.name)}
+	block, _ := x.images.Judge(x.images.Denylist(ctx)).OfDigest(ctx, place, f.manifest.digest) // The scanner's pull decides then.
+	return block != nil
 }
 
 // expiresSoon reports whether an image needs a rescan before its scan result becomes too old for a

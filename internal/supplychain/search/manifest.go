@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -47,6 +48,7 @@ type content struct {
 	retry    bool
 	layers   []digestKey
 	config   digestKey // abbreviates configDigest; 0 for an index
+	artifact digestKey // abbreviates denylist.ArtifactFingerprint; 0 if there is none
 	lineage  lineage
 	children []child
 	sbom     *attachedSBOM // nil unless the manifest contains an SBOM
@@ -142,7 +144,7 @@ func (u *update) readContent(ctx context.Context, repository string, d digest.Di
 
 // contentOf returns the fields that need only the manifest's text.
 func contentOf(doc *db.Document) content {
-	c := content{isImage: scans.Scannable(doc), children: childrenOf(doc)}
+	c := content{isImage: scans.Scannable(doc), children: childrenOf(doc), artifact: keyOf(denylist.ArtifactFingerprint(doc))}
 	if doc.Config != nil {
 		c.config, c.configDigest = keyOf(doc.Config.Digest), doc.Config.Digest
 	}

@@ -212,7 +212,7 @@ func (x *Index) verify(ctx context.Context, q *Query, f found) (Hit, error) {
 		return Hit{}, nil
 	}
 	place := denylist.Place{Repository: repository, IsCached: x.opt.Mirrored(repository)}
-	block, _ := x.images.Covering(ctx, x.images.Denylist(ctx), place, m.digest) // A damaged image stays a hit.
+	block, _ := x.images.Judge(x.images.Denylist(ctx)).OfDigest(ctx, place, m.digest) // A damaged image stays a hit.
 	hit.Blocked = block != nil
 	return hit, nil
 }

@@ -17,11 +17,15 @@ type subject struct {
 	configs map[digestKey]bool
 	// unread holds the layers of the images whose configuration no repository can supply.
 	unread map[digestKey][]digestKey
-	bases  []*lineage
+	// artifacts holds the fingerprints of the manifests that no configuration identifies.
+	artifacts  map[digestKey]bool
+	bases      []*lineage
+	baseLayers [][]digestKey // the layers of each stored copy, in its own compression
 }
 
 func subjectOf(d digest.Digest, all []*inventory) *subject {
 	s := &subject{digests: map[digest.Digest]bool{d: true}, configs: make(map[digestKey]bool), unread: make(map[digestKey][]digestKey)}
+	s.artifacts = make(map[digestKey]bool)
 	roots := s.addPlatforms(d, all)
 	isImageID := len(roots) == 0
 	id := keyOf(d)
@@ -47,6 +51,9 @@ func subjectOf(d digest.Digest, all []*inventory) *subject {
 			s.configs[m.config] = true
 			s.bases = append(s.bases, l)
 		}
+		if !s.configs[m.config] && m.artifact != 0 && !isImageID {
+			s.artifacts[m.artifact] = true
+		}
 	}
 	s.isArtifactConfig = isImageID && len(roots) > 0 && len(s.configs) == 0
 	for config, l := range lineages {
@@ -54,7 +61,28 @@ func subjectOf(d digest.Digest, all []*inventory) *subject {
 			s.configs[config] = true
 		}
 	}
+	s.addBaseLayers(all)
 	return s
+}
+
+func (s *subject) addBaseLayers(all []*inventory) {
+	for _, in := range all {
+		for _, m := range in.manifests {
+			isKnown := func(layers []digestKey) bool { return slices.Equal(layers, m.layers) }
+			if s.configs[m.config] && len(m.layers) > 0 && !slices.ContainsFunc(s.baseLayers, isKnown) {
+				s.baseLayers = append(s.baseLayers, m.layers)
+			}
+		}
+	}
+}
+
+// mayBeDescendant reports whether an image without a lineage is worth a warning. A cache lacks the
+// configurations of many images, so such an image must begin with the layers of a copy.
+func (s *subject) mayBeDescendant(m *manifest) bool {
+	isPrefix := func(layers []digestKey) bool {
+		return len(m.layers) >= len(layers) && slices.Equal(m.layers[:len(layers)], layers)
+	}
+	return len(s.bases) > 0 && (m.lineage.isTooLarge || slices.ContainsFunc(s.baseLayers, isPrefix))
 }
 
 // addPlatforms finds the platforms of the manifest d. It returns the stored instances of them all.
@@ -91,7 +119,7 @@ func (s *subject) listsFor(uses *Uses, m *manifest, isDeleted bool) []*[]UsedIma
 		return []*[]UsedImage{&uses.Copies, &uses.Unread, &uses.Supposed}
 	case isUnread:
 		return []*[]UsedImage{&uses.Copies, &uses.Unread}
-	case s.digests[m.digest], s.configs[m.config]:
+	case s.digests[m.digest], s.configs[m.config], s.artifacts[m.artifact]:
 		return []*[]UsedImage{&uses.Copies}
 	case m.baseAmong(s.bases) != nil:
 		return []*[]UsedImage{&uses.Descendants}
@@ -99,7 +127,7 @@ func (s *subject) listsFor(uses *Uses, m *manifest, isDeleted bool) []*[]UsedIma
 		return []*[]UsedImage{&uses.Variants}
 	case slices.ContainsFunc(s.bases, hasLayersOf):
 		return []*[]UsedImage{&uses.Similar}
-	case m.isImage && !m.hasLineage() && !isDeleted && len(s.bases) > 0:
+	case m.isImage && !m.hasLineage() && !isDeleted && s.mayBeDescendant(m):
 		return []*[]UsedImage{&uses.Unread}
 	}
 	return nil

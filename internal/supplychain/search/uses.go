@@ -1,8 +1,10 @@
 package search
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/opencontainers/go-digest"
 
@@ -17,8 +19,8 @@ import (
 // untagged images, restorable ones, and build caches.
 type Uses struct {
 	// Copies holds the manifest and its platforms in every repository, the manifests with the same
-	// configurations if these identify images, and the images with the same fingerprints (see
-	// package denylist). It is empty if no visible repository has the manifest.
+	// configurations if these identify images, and the images and artifacts with the same
+	// fingerprints (see package denylist). It is empty if no visible repository has the manifest.
 	Copies []UsedImage
 	// Supposed holds the copies that have other layers, and share only a configuration that cannot
 	// be read. They may be unrelated artifacts.
@@ -30,8 +32,9 @@ type Uses struct {
 	Descendants []UsedImage
 	// Similar holds the other images that begin with all layers of a copy.
 	Similar []UsedImage
-	// Unread holds the live images whose configuration is too large, or is not stored, as in a
-	// cache. They may be descendants. It holds a copy only if that image's descendants are unknown.
+	// Unread holds the live images that may be descendants: their configuration is too large, or
+	// they begin with a copy's layers, and their configuration is not stored, as in a cache. It
+	// holds a copy only if that image's descendants are unknown.
 	Unread []UsedImage
 	// Platforms holds the manifests that an index lists, even if they are not stored.
 	Platforms []digest.Digest
@@ -62,7 +65,6 @@ type UsedImage struct {
 	Environments []string       `json:"environments,omitempty"` // the environments that run it
 	Blocked      bool           `json:"blocked,omitempty"`      // a block refuses the manifest
 
-	Identity denylist.Identity `json:"-"` // what a block can match
 	// IsIdentifiedByConfig means that every manifest with the same Config is a copy.
 	IsIdentifiedByConfig bool `json:"-"`
 }
@@ -76,10 +78,9 @@ type UntracedPlatform struct {
 
 // ListingIndex describes an index that lists an image, directly or through another index.
 type ListingIndex struct {
-	Digest    digest.Digest   `json:"digest"`
-	Tags      []string        `json:"tags,omitempty"`
-	Platforms []digest.Digest `json:"-"`
-	Deleted   bool            `json:"deleted,omitempty"` // the index is deleted, but restorable
+	Digest  digest.Digest `json:"digest"`
+	Tags    []string      `json:"tags,omitempty"`
+	Deleted bool          `json:"deleted,omitempty"` // the index is deleted, but restorable
 }
 
 // Uses finds the copies and descendants of a live or restorable manifest, or of the images with the
@@ -121,7 +122,8 @@ func (x *Index) findUses(
 	return uses, nil
 }
 
-// addUses adds the images of one repository. After an error, they lack their environments.
+// addUses adds the images of one repository. After an error, they may lack their environments
+// and marks.
 func (x *Index) addUses(ctx context.Context, uses *Uses, s *subject, in *inventory, runs *running.List) error {
 	var matches []*manifest
 	for _, m := range in.manifests {
@@ -134,15 +136,17 @@ func (x *Index) addUses(ctx context.Context, uses *Uses, s *subject, in *invento
 	}
 	environments, err := runs.Images(ctx, in.name)
 	parents := in.parents()
-	blocks := x.images.Denylist(ctx)
+	judge := x.images.Judge(x.images.Denylist(ctx))
+	place := denylist.Place{Repository: in.name, IsCached: x.opt.Mirrored(in.name)}
 	for _, m := range matches {
 		image := in.describe(m, parents)
-		image.Identity = denylist.Identity{Digests: []digest.Digest{m.digest}, Config: m.configDigest, Platforms: m.platforms()}
 		if m.isImage {
 			image.Config = m.configDigest
 			image.IsIdentifiedByConfig = s.configs[m.config] || len(m.lineage.layers) > 0
 		}
-		image.Blocked = blocks.Of(denylist.Place{Repository: in.name, IsCached: x.opt.Mirrored(in.name)}, image.Identity) != nil
+		block, judgeErr := judge.OfDigest(ctx, place, m.digest)
+		err = cmp.Or(err, judgeErr)
+		image.Blocked = block != nil
 		image.Environments = environments[m.digest]
 		for _, list := range s.listsFor(uses, m, image.Deleted) {
 			*list = append(*list, image)
@@ -166,7 +170,7 @@ func (in *inventory) describe(m *manifest, parents map[digest.Digest][]*manifest
 			image.Platform = index.children[i].platform
 		}
 		image.Tags = append(image.Tags, index.tagNames()...)
-		image.Indexes = append(image.Indexes, ListingIndex{Digest: index.digest, Tags: index.tagNames(), Platforms: index.platforms(), Deleted: in.isDeleted[index.digest]})
+		image.Indexes = append(image.Indexes, ListingIndex{Digest: index.digest, Tags: index.tagNames(), Deleted: in.isDeleted[index.digest]})
 	}
 	image.Tags = distinct.Sorted(image.Tags)
 	return image
@@ -184,15 +188,6 @@ func (m *manifest) tagNames() (names []string) {
 // isPlatform reports whether a child is not one of BuildKit's attestations. It also checks the
 // platform, because runtimes ignore the annotation.
 func (c child) isPlatform() bool { return c.subject == "" || c.platform != "unknown/unknown" }
-
-func (m *manifest) platforms() (list []digest.Digest) {
-	for _, c := range m.children {
-		if c.isPlatform() {
-			list = append(list, c.digest)
-		}
-	}
-	return list
-}
 
 // Locate returns a name for each of the manifests that a visible repository has. It is
 // REPOSITORY:TAG if possible, and otherwise REPOSITORY@DIGEST.
@@ -215,4 +210,28 @@ func (x *Index) Locate(ctx context.Context, digests []digest.Digest, visible fun
 		}
 	}
 	return names, nil
+}
+
+// WithPrefix returns the digests of the manifests and the image IDs in the visible repositories
+// that begin with an abbreviated digest.
+func (x *Index) WithPrefix(ctx context.Context, prefix digest.Digest, visible func(repository string) bool) (digests []digest.Digest, _ error) {
+	v, err := x.view(ctx, visible)
+	if err != nil {
+		return nil, err
+	}
+	add := func(d digest.Digest) {
+		if strings.HasPrefix(string(d), string(prefix)) {
+			digests = append(digests, d)
+		}
+	}
+	for _, r := range v.repositories {
+		for i := range r.manifests {
+			add(r.manifests[i].digest)
+			add(r.manifests[i].configDigest)
+		}
+		for d := range r.deleted {
+			add(d)
+		}
+	}
+	return digests, nil
 }

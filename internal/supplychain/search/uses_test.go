@@ -7,13 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/buildtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
@@ -87,8 +85,7 @@ func TestUsesCoverRemovedRepositoriesAndNameUnreadableOnes(t *testing.T) {
 
 	uses, err := f.Uses(t.Context(), image.Digest, everything, nil)
 	require.NoError(t, err)
-	id := denylist.Identity{Digests: []digest.Digest{image.Digest}, Config: image.Document().Config.Digest}
-	require.Equal(t, []UsedImage{{Repository: "app", Digest: image.Digest, Config: id.Config, Deleted: true, Identity: id}}, uses.Copies)
+	require.Equal(t, []UsedImage{{Repository: "app", Digest: image.Digest, Config: image.Document().Config.Digest, Deleted: true}}, uses.Copies)
 	require.Equal(t, []string{"broken"}, uses.Unsearched)
 
 	uses, err = f.Uses(t.Context(), image.Digest, func(string) bool { return false }, nil)
