@@ -10,6 +10,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/ociindex"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -124,7 +125,7 @@ func (g *graph) add(ctx context.Context, d digest.Digest, rec *format.Record) er
 	n.record = &format.Record{State: rec.State, Timestamp: rec.Timestamp, Mtime: rec.Mtime}
 	for _, entry := range doc.Manifests {
 		e := edge{to: entry.Digest}
-		if entry.Platform != nil && entry.Platform.OS != "unknown" { // BuildKit's attestations have that OS.
+		if ociindex.HasPlatform(entry) {
 			name := images.PlatformName(entry.Platform)
 			e.platform = strings.Clone(name[:min(len(name), maxName)])
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/ociindex"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
@@ -55,9 +56,9 @@ type indexEntry struct {
 // entriesOf returns the manifests that an index lists, or nil if m is not an index.
 func entriesOf(m *images.Manifest) []indexEntry {
 	index := m.Document()
-	keys := make(map[string]platformKey, len(index.Manifests))
+	keys := make(map[digest.Digest]platformKey, len(index.Manifests))
 	for _, d := range index.Manifests {
-		keys[string(d.Digest)] = keyOf(d.Platform)
+		keys[d.Digest] = keyOf(d.Platform)
 	}
 	var entries []indexEntry
 	for _, d := range index.Manifests {
@@ -66,10 +67,11 @@ func entriesOf(m *images.Manifest) []indexEntry {
 			continue
 		}
 		key := keyOf(d.Platform)
-		if image, ok := d.Annotations[attestedBy]; ok {
-			key = attestationOf + keys[image]
+		subject := ociindex.Subject(d)
+		if subject != "" {
+			key = attestationOf + keys[subject]
 		}
-		entries = append(entries, indexEntry{d.Digest, key, db.IsIndex(d.MediaType), digest.Digest(d.Annotations[attestedBy])})
+		entries = append(entries, indexEntry{d.Digest, key, db.IsIndex(d.MediaType), subject})
 	}
 	return entries
 }

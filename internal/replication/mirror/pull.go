@@ -12,6 +12,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/ociindex"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
@@ -262,10 +263,6 @@ func withChildren(top *images.Manifest, platforms []v1.Platform, depth int, fetc
 	return list, nil
 }
 
-// attestedBy is the annotation in which BuildKit links an attestation to an image in the same
-// index.
-const attestedBy = "vnd.docker.reference.digest"
-
 // selectPlatforms returns the entries of an index for the given platforms, with their attestations.
 // It fails if the index lacks one of the platforms. If no platforms are given, it returns all
 // entries.
@@ -273,19 +270,19 @@ func selectPlatforms(all []v1.Descriptor, platforms []v1.Platform) (list []v1.De
 	if len(platforms) == 0 || len(all) == 0 {
 		return all, nil
 	}
-	taken := make(map[string]bool)
+	taken := make(map[digest.Digest]bool)
 	var known []string
 	for _, want := range platforms {
 		found := false
 		for _, d := range all {
-			if d.Platform == nil || d.Platform.OS == "unknown" {
+			if !ociindex.HasPlatform(d) {
 				continue
 			}
 			if is := images.PlatformName(d.Platform); !slices.Contains(known, is) {
 				known = append(known, is)
 			}
 			if images.MatchesPlatform(d.Platform, &want) {
-				taken[string(d.Digest)], found = true, true
+				taken[d.Digest], found = true, true
 			}
 		}
 		if !found {
@@ -293,7 +290,7 @@ func selectPlatforms(all []v1.Descriptor, platforms []v1.Platform) (list []v1.De
 		}
 	}
 	for _, d := range all {
-		if taken[string(d.Digest)] || taken[d.Annotations[attestedBy]] {
+		if taken[d.Digest] || taken[ociindex.Subject(d)] {
 			list = append(list, d)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/ociindex"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
@@ -54,7 +55,7 @@ func (p *plan) prepare(ctx context.Context) (err error) {
 	}
 	p.result.Digest = p.root.Digest
 	for _, child := range p.root.Document().Manifests {
-		if child.Platform != nil && child.Platform.OS != "unknown" {
+		if ociindex.HasPlatform(child) {
 			p.result.Platforms++
 		}
 	}

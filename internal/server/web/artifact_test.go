@@ -165,18 +165,6 @@ func (l largeBlob) Blob(ctx context.Context, repository string, d digest.Digest)
 	return blob, err
 }
 
-func TestArtifactBesideImagesIsNotAPlatform(t *testing.T) {
-	image := v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: "amd64"}}
-	typed, soci := image, image
-	typed.ArtifactType = v1.MediaTypeImageConfig
-	soci.ArtifactType = "application/vnd.amazon.soci.index.v2+json"
-	isPlatform := inspect.PlatformTest([]v1.Descriptor{soci, image, typed})
-	require.True(t, isPlatform(&image))
-	require.True(t, isPlatform(&typed))
-	require.False(t, isPlatform(&soci))
-	require.True(t, inspect.PlatformTest([]v1.Descriptor{soci})(&soci), "an index of artifacts has platforms too")
-}
-
 func TestCachesAndMetadataDoNotStandForTheirRepository(t *testing.T) {
 	s := newSite(t)
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "release")

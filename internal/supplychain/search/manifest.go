@@ -9,6 +9,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/ociindex"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -154,7 +155,7 @@ func contentOf(doc *db.Document) content {
 func childrenOf(doc *db.Document) (children []child) {
 	for _, e := range doc.Manifests[:min(len(doc.Manifests), maxChildren)] {
 		listed := child{digest: e.Digest}
-		if subject := digest.Digest(e.Annotations["vnd.docker.reference.digest"]); db.ValidateDigest(subject) == nil {
+		if subject := ociindex.Subject(e); db.ValidateDigest(subject) == nil {
 			listed.subject = subject
 		}
 		if p := e.Platform; p != nil {

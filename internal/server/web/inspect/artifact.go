@@ -8,6 +8,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/ociindex"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -72,24 +73,6 @@ func parse(m *images.Manifest) *Manifest {
 // role returns the manifest's role, given the results of ReadConfig.
 func (m *Manifest) role(config *Config, err error) label.Role {
 	return m.traits.Role(func() (map[string]string, error) { return config.Config.Labels, err })
-}
-
-// PlatformTest returns a function that reports whether an entry of an index counts as a platform.
-//
-// If the index contains container images, only those images count, which excludes artifacts such as
-// SOCI (lazy loading) indexes. Otherwise the index's artifacts count, because there may be one for
-// each platform. BuildKit attestations never count.
-func PlatformTest(entries []v1.Descriptor) func(*v1.Descriptor) bool {
-	isAttestation := func(d *v1.Descriptor) bool {
-		return d.Annotations["vnd.docker.reference.type"] != "" || d.Platform != nil && d.Platform.OS == "unknown"
-	}
-	isImage := func(d v1.Descriptor) bool {
-		return !isAttestation(&d) && slices.Contains([]string{"", v1.MediaTypeImageConfig, "application/vnd.docker.container.image.v1+json"}, d.ArtifactType)
-	}
-	if slices.ContainsFunc(entries, isImage) {
-		return func(d *v1.Descriptor) bool { return isImage(*d) }
-	}
-	return func(d *v1.Descriptor) bool { return !isAttestation(d) }
 }
 
 // PlatformName returns a name such as "linux/arm64" or "windows/amd64:10.0.17763", or "".
@@ -219,7 +202,7 @@ func (in *Inspector) summarize(ctx context.Context, repository string, d digest.
 	}
 	a.Partial = len(parsed.Manifests) > maxChildren
 	a.Scannable.partial = a.Partial
-	isPlatform := PlatformTest(parsed.Manifests)
+	isPlatform := ociindex.PlatformTest(parsed.Manifests)
 	for i := range parsed.Manifests[:min(len(parsed.Manifests), maxChildren)] {
 		child := &parsed.Manifests[i]
 		a.Manifests = append(a.Manifests, child.Digest)
@@ -233,7 +216,7 @@ func (in *Inspector) summarize(ctx context.Context, repository string, d digest.
 		default:
 			return Artifact{}, false, err
 		}
-		if isPlatform(child) {
+		if isPlatform(*child) {
 			addPlatform(PlatformName(child.Platform), image)
 		}
 	}

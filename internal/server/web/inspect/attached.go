@@ -10,6 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/ociindex"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
@@ -87,10 +88,10 @@ func (in *Inspector) findAttachments(ctx context.Context, t *Target) (list []Att
 		}
 	}
 	cut := false
-	isPlatform := PlatformTest(t.Parsed.Manifests)
+	isPlatform := ociindex.PlatformTest(t.Parsed.Manifests)
 	for i := range t.Parsed.Manifests {
 		e := &t.Parsed.Manifests[i]
-		if isPlatform(e) || t.Shown == "" || e.Annotations["vnd.docker.reference.digest"] != string(t.Shown) {
+		if isPlatform(*e) || t.Shown == "" || ociindex.Subject(*e) != t.Shown {
 			continue
 		}
 		cut = len(list) == MaxAttached

@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/ociindex"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 )
@@ -144,11 +145,11 @@ func (in *Inspector) selectImage(ctx context.Context, t *Target, wanted string) 
 // PlatformsOf returns the platforms among the entries of an index. If several images have the same
 // platform, the names of the later ones end with "@" and their short digest.
 func PlatformsOf(entries []v1.Descriptor) (list []Platform) {
-	isPlatform := PlatformTest(entries)
+	isPlatform := ociindex.PlatformTest(entries)
 	isTaken := make(map[string]bool)
 	for i := range entries {
 		e := &entries[i]
-		if !isPlatform(e) {
+		if !isPlatform(*e) {
 			continue
 		}
 		p := Platform{Name: display.Short(e.Digest), Digest: e.Digest}
