@@ -27,6 +27,7 @@ func runDrivers(ctx context.Context, o options, c comparison) error {
 		node:      o.ours,
 		minio:     cmp.Or(o.minio, "minio"),
 		counts:    o.requests,
+		distance:  o.distance,
 	}
 	c.kinds = []kind{distribution(d.stock), d.onMinIO(), d.onGroups("driver", 1)}
 	if o.groups > 1 {
@@ -52,9 +53,10 @@ func runDrivers(ctx context.Context, o options, c comparison) error {
 
 // drivers starts Distribution together with the servers of its storage.
 type drivers struct {
-	stock, elliptics string // Distribution with its own drivers, and with this project's driver
-	node, minio      string // the programs that store the data
-	counts           bool   // whether requests to the storage pass through a relay
+	stock, elliptics string        // Distribution with its own drivers, and with this project's driver
+	node, minio      string        // the programs that store the data
+	counts           bool          // whether requests to the storage pass through a relay
+	distance         time.Duration // added to each round trip to the storage
 }
 
 // onGroups describes Distribution with this project's driver, and one node for each group.
@@ -133,10 +135,10 @@ func awaitMinIO(ctx context.Context, addr string) error {
 
 // through returns the address at which the registry reaches a storage server.
 func (d drivers) through(s *server, addr string, skip skipRequest) (string, error) {
-	if !d.counts {
+	if !d.counts && d.distance == 0 {
 		return addr, nil
 	}
-	r, err := startRelay(addr, skip)
+	r, err := startRelay(addr, skip, d.distance)
 	if err != nil {
 		return "", err
 	}

@@ -51,9 +51,11 @@ type options struct {
 	sizes                                          []int
 	counts                                         float64
 	reuse, login, nat, plain, tls, pulls, requests bool
-	settle, limit, period                          time.Duration
-	size, layer, rate                              byteSize
-	others                                         others
+
+	distance              time.Duration
+	settle, limit, period time.Duration
+	size, layer, rate     byteSize
+	others                others
 }
 
 // allFlags sets the defaults, and returns the flags of all commands.
@@ -87,6 +89,7 @@ func (o *options) allFlags() *flag.FlagSet {
 	f.Var(&o.size, "size", "`size` of a large blob, in bytes or with KiB, MiB or GiB")
 	f.Var(&o.layer, "layer", "`size` of the layer of each image")
 	f.Var(&o.rate, "rate", "`size` that the slow link carries in a second")
+	f.DurationVar(&o.distance, "distance", 0, "`time` that relays add to each round trip between the drivers and their storage")
 	f.Float64Var(&o.counts, "counts", 1, "`factor` for the number of images, tags, requests and so on")
 	f.StringVar(&o.dir, "dir", ".", "`directory` on the disk to measure; a temporary directory is created in it")
 	f.StringVar(&o.json, "json", "", "writes all samples to this `file`")

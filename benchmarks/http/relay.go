@@ -2,16 +2,20 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/binary"
 	"io"
 	"net"
 	"net/http"
 	"sync/atomic"
+	"time"
 )
 
-// relay forwards TCP connections to a storage server, and counts the requests in them.
+// relay forwards TCP connections to a storage server, counts the requests in them, and delays the
+// answers.
 type relay struct {
 	listener net.Listener
+	delay    time.Duration
 	requests atomic.Int64
 }
 
@@ -38,12 +42,12 @@ func skipEllipticsRequest(r *bufio.Reader) error {
 }
 
 // startRelay starts a relay, which accepts connections until its listener is closed.
-func startRelay(target string, skip skipRequest) (*relay, error) {
+func startRelay(target string, skip skipRequest, delay time.Duration) (*relay, error) {
 	listener, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
-	r := &relay{listener: listener}
+	r := &relay{listener: listener, delay: delay}
 	go func() {
 		for {
 			client, err := listener.Accept()
@@ -65,10 +69,40 @@ func (r *relay) forward(client net.Conn, target string, skip skipRequest) {
 	defer server.Close()
 	go func() {
 		defer client.Close()
-		_, _ = io.Copy(client, server)
+		r.answer(client, server)
 	}()
 	sent := bufio.NewReaderSize(io.TeeReader(client, server), 256<<10)
 	for skip(sent) == nil {
 		r.requests.Add(1)
+	}
+}
+
+// answer forwards the server's bytes. Like a distance, the delay does not lower their rate.
+func (r *relay) answer(client, server net.Conn) {
+	if r.delay == 0 {
+		_, _ = io.Copy(client, server)
+		return
+	}
+	type packet struct {
+		data []byte
+		due  time.Time
+	}
+	inFlight := make(chan packet, 256)
+	go func() {
+		defer close(inFlight)
+		buffer := make([]byte, 256<<10)
+		for {
+			n, err := server.Read(buffer)
+			if err != nil {
+				return
+			}
+			inFlight <- packet{bytes.Clone(buffer[:n]), time.Now().Add(r.delay)}
+		}
+	}()
+	for p := range inFlight {
+		time.Sleep(time.Until(p.due))
+		if _, err := client.Write(p.data); err != nil {
+			_ = server.Close() // This ends the reads, and then this loop.
+		}
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -25,7 +27,7 @@ func TestRelayForwardsAndCountsRequests(t *testing.T) {
 			target, err := net.Listen("tcp4", "127.0.0.1:0")
 			require.NoError(t, err)
 			defer target.Close()
-			r, err := startRelay(target.Addr().String(), c.skip)
+			r, err := startRelay(target.Addr().String(), c.skip, 0)
 			require.NoError(t, err)
 			defer r.listener.Close()
 
@@ -45,4 +47,25 @@ func TestRelayForwardsAndCountsRequests(t *testing.T) {
 			require.EqualValues(t, 3, r.requests.Load())
 		})
 	}
+}
+
+func TestRelayDelaysAnswersWithoutSlowingThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, clientSide := net.Pipe()
+		server, serverSide := net.Pipe()
+		go func() {
+			defer clientSide.Close()
+			(&relay{delay: time.Second}).answer(clientSide, serverSide)
+		}()
+		began := time.Now()
+		for range 3 {
+			_, err := io.WriteString(server, "answer ")
+			require.NoError(t, err)
+		}
+		require.NoError(t, server.Close())
+		received, err := io.ReadAll(client)
+		require.NoError(t, err)
+		require.Equal(t, "answer answer answer ", string(received))
+		require.Equal(t, time.Second, time.Since(began), "on the simulated clock")
+	})
 }
