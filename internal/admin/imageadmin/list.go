@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -103,16 +102,19 @@ func (o Operator) listRepositories(ctx context.Context, prefix, after string) (*
 
 func (o Operator) listTags(ctx context.Context, within images.ImageRef, after string) (page *ListPage, err error) {
 	page = &ListPage{ImageList: ImageList{Repository: within.Repository}}
-	tags := []*images.Tag{new(images.Tag)}
+	names := []string{within.Tag}
 	if within.Tag != "" {
-		*tags[0], err = o.Store.Tag(ctx, within.Repository, within.Tag)
+		_, err = o.Store.Tag(ctx, within.Repository, within.Tag)
 	} else {
-		tags, page.Next, err = o.readTags(ctx, within.Repository, after)
+		var more bool
+		if names, more, err = o.Store.Tags(ctx, within.Repository, after, tagsPerPage); more {
+			page.Next = names[len(names)-1]
+		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	page.Tags, err = describeTags(ctx, o.Store, within.Repository, tags)
+	page.Tags, err = describeTags(ctx, o.Store, within.Repository, names)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", within, err)
 	}
@@ -126,33 +128,12 @@ func (o Operator) listTags(ctx context.Context, within images.ImageRef, after st
 	return page, nil
 }
 
-// readTags returns a page of tags, and the value of ListPage.Next.
-func (o Operator) readTags(ctx context.Context, repository, after string) (tags []*images.Tag, next string, err error) {
-	names, more, err := o.Store.Tags(ctx, repository, after, tagsPerPage)
-	if err != nil {
-		return nil, "", err
-	}
-	if more {
-		next = names[len(names)-1]
-	}
-	tags, err = o.Store.ReadTags(ctx, repository, names)
-	if err != nil {
-		return nil, "", err
-	}
-	// A tag may have been deleted after it was listed.
-	return slices.DeleteFunc(tags, func(t *images.Tag) bool { return t.Digest == "" }), next, nil
-}
-
 // describeTags returns the entries that "ls" lists for tags. It also lists a tag whose manifest is
 // missing, and leaves the diagnosis to "fsck".
-func describeTags(ctx context.Context, store *images.Store, repository string, tags []*images.Tag) ([]ListedTag, error) {
-	pushed, err := store.LastPushes(ctx, repository, tags)
+func describeTags(ctx context.Context, store *images.Store, repository string, names []string) ([]ListedTag, error) {
+	tags, err := store.TagLines(ctx, repository, names)
 	if err != nil {
 		return nil, err
-	}
-	names := make([]string, len(tags))
-	for i, t := range tags {
-		names[i] = t.Name
 	}
 	only, err := store.OnlyNames(ctx, repository, names)
 	if err != nil {
@@ -161,7 +142,7 @@ func describeTags(ctx context.Context, store *images.Store, repository string, t
 	rows := make([]ListedTag, len(tags))
 	digests := make([]digest.Digest, len(tags))
 	for i, t := range tags {
-		rows[i] = ListedTag{Name: t.Name, Digest: t.Digest, Set: t.Set.UTC(), By: t.By, Pushed: pushed[i].UTC(), OnlyName: only[t.Name]}
+		rows[i] = ListedTag{Name: t.Name, Digest: t.Digest, Set: t.Set, By: t.By, Pushed: t.Pushed, OnlyName: only[t.Name]}
 		digests[i] = t.Digest
 	}
 	return rows, store.EachImage(ctx, repository, digests, func(i int, doc *db.Document, size int64) {

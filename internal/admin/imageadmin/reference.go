@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"regexp"
+	"math"
 	"slices"
 	"strings"
 
@@ -126,18 +127,12 @@ func (o Operator) deletedDigests(ctx context.Context, repository string) (found 
 }
 
 func (o Operator) taggedDigests(ctx context.Context, repository string) (found []digest.Digest, err error) {
-	for after, more := "", true; more; {
-		tags, next, err := o.readTags(ctx, repository, after)
-		if err != nil {
-			return nil, err
-		}
-		for _, t := range tags {
-			found = append(found, t.Digest)
-		}
-		after = next
-		more = next != ""
+	names, _, err := o.Store.Tags(ctx, repository, "", math.MaxInt)
+	if err != nil {
+		return nil, err
 	}
-	return found, nil
+	err = o.Store.EachTag(ctx, repository, names, func(t *images.Tag) { found = append(found, t.Digest) })
+	return found, err
 }
 
 func (o Operator) manifestDigests(ctx context.Context, repository string) (found []digest.Digest, err error) {

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullcounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -82,7 +81,7 @@ type TagLine struct {
 	Partial bool      `json:"partial,omitempty"` // Platforms and Bytes cover only a part of a large index
 	Set     time.Time `json:"set"`               // when the tag was set
 	By      string    `json:"by,omitempty"`      // who set the tag
-	// When the tag was set, ignoring any restore after a deletion.
+	// The last push of the tag, ignoring any restore after a deletion.
 	//
 	// A restore updates only Set and By, not Pushed and PushedBy.
 	Pushed   time.Time `json:"pushed"`
@@ -276,18 +275,18 @@ func (h *Handler) tagLines(ctx context.Context, viewer *access.Viewer, repositor
 	if err != nil {
 		return nil, err
 	}
-	current, err := h.readTags(ctx, repository, tags)
+	names := make([]string, len(tags))
+	for i, entry := range tags {
+		names[i] = entry.Name
+	}
+	current, err := h.opt.Images.TagLines(ctx, repository, names)
 	if err != nil {
 		return nil, err
 	}
-	lines := make([]TagLine, len(tags))
+	lines := make([]TagLine, len(current))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)
-	for i, entry := range tags {
-		tag, exists := current[entry.Name]
-		if !exists {
-			continue
-		}
+	for i, tag := range current {
 		g.Go(func() error {
 			a, err := h.inspector.Artifact(ctx, repository, tag.Digest)
 			if errors.Is(err, images.ErrManifestUnknown) {
@@ -298,7 +297,7 @@ func (h *Handler) tagLines(ctx context.Context, viewer *access.Viewer, repositor
 			}
 			lines[i] = TagLine{
 				Tag: tag.Name, Digest: tag.Digest, Kind: a.Kind, Platforms: a.Platforms, Bytes: a.Bytes, Set: tag.Set, By: tag.By,
-				Pushed: entry.Set, PushedBy: tag.Pusher(), Immutable: h.opt.Images.Immutable(repository, tag.Name),
+				Pushed: tag.Pushed, PushedBy: tag.PushedBy, Immutable: tag.IsImmutable,
 				Partial: a.Partial, Pulled: pullTimes.Of(a.Manifests...), role: a.Role,
 			}
 			lines[i].Assessment, err = assessor.assess(ctx, imageRef{repository, tag.Name, tag.Digest}, signatures[tag.Digest] != "")
@@ -311,17 +310,6 @@ func (h *Handler) tagLines(ctx context.Context, viewer *access.Viewer, repositor
 	}
 	err = g.Wait()
 	return slices.DeleteFunc(lines, func(l TagLine) bool { return l.Tag == "" }), err
-}
-
-// readTags returns those of the listed tags that still exist, by name.
-func (h *Handler) readTags(ctx context.Context, repository string, entries []images.TagEntry) (map[string]*db.Tag, error) {
-	names := make([]string, len(entries))
-	for i, entry := range entries {
-		names[i] = entry.Name
-	}
-	tags := make(map[string]*db.Tag)
-	err := h.opt.Images.EachTag(ctx, repository, names, func(t *db.Tag) { tags[t.Name] = t })
-	return tags, err
 }
 
 // first partially sorts tags, so that tags[:n] holds the n smallest entries in order. It uses

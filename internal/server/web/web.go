@@ -70,7 +70,7 @@ type Images interface {
 	LastPush(ctx context.Context, repository string, t *db.Tag) (time.Time, error)
 	LastPull(ctx context.Context, repository string, d digest.Digest) (time.Time, error)
 	PullTimes(ctx context.Context, repository string) (*images.PullTimes, error)
-	EachTag(ctx context.Context, repository string, names []string, f func(*db.Tag)) error
+	TagLines(ctx context.Context, repository string, names []string) ([]images.TagLine, error)
 	History(ctx context.Context, repository, tag string) ([]images.TagVersion, error)
 	Listed(ctx context.Context) (func(repository string) bool, error)
 	Sharing(ctx context.Context, repository string, d digest.Digest, limit, enough int, maySee func(repository string) bool) (images.Sharing, error)
