@@ -54,7 +54,7 @@ var imageChanges = []struct {
 	{"undelete", true, "full", "NEW present present", []string{
 		"/ui/undelete?repository=NAME&digest=OLD", "undelete URL NAME@OLD", "/ui/untagged/restore?repository=NAME", "undelete URL NAME --untagged",
 	}},
-	{"purge", true, "unlimited", "NEW gone present", []string{"/ui/free?repository=NAME", "/ui/commands/free?repository=NAME", "rm URL NAME --free"}},
+	{"purge", true, "unlimited", "NEW gone present", []string{"/ui/free?repository=NAME", "/ui/commands/free?repository=NAME", "rm URL NAME --yes --free"}},
 }
 
 // changeTrial is one attempt at a change, in a repository of its own.

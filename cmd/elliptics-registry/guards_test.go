@@ -62,6 +62,32 @@ var guards = []guard{
 		withConsent("copy URL old prod/app", " --yes"),
 		withConsent("page /ui/copy?repository=old&tag=v1,v2 destination=prod/app", " confirm=yes"),
 	}},
+	{"copies fill a budget that other repositories share", `the retention rule "budget" may delete`, stageBudget, []guardEntry{
+		withConsent("copy URL old ci/archive", " --yes"),
+		withConsent("page /ui/copy?repository=old&tag=v1,v2 destination=ci/archive", " confirm=yes"),
+	}},
+	{"a removal takes a running image", "is running", stageRunning, []guardEntry{
+		withConsent("rm URL app:idle app:1", " --yes"),
+		withConsent("rm --config CONFIG app:idle app:1 app:alias", " --yes"),
+		withConsent("rm --config CONFIG app:idle app@RUNNING", " --yes"),
+		withConsent("repository rm URL app", " --yes"),
+		withConsent("repository rm --config CONFIG app", " --yes"),
+		withConsent("JSON /ui/commands/rm?image=app:1", "&yes=true"),
+		withConsent("JSON /ui/commands/repository-rm?repository=app", "&yes=true"),
+		withConsent("JSON /ui/delete?repository=app&untag=1", "&yes=true"),
+		withConsent("form /ui/delete?repository=app&tag=idle&tag=1", "&yes=true"),
+		{"page /ui/delete?repository=app&tag=1 yes=false", "page /ui/delete?repository=app&tag=1"},
+	}},
+	{"a cleanup takes an image that runs under another host", "", stageOtherHost, []guardEntry{
+		{attempt: "rm URL app --untagged --yes"},
+	}},
+	{"an undelete rolls back a tag that a push has restored", "undelete app:stable@sha256:", stageRepeatedPush, []guardEntry{
+		withConsent("undelete URL app:stable", "@OLD"),
+		withConsent("undelete --config CONFIG app:stable", "@OLD"),
+	}},
+	{"an import from docker-registry stores a blocked image", "INC-17", stageBlockedV1, []guardEntry{
+		{attempt: "import-v1 --config CONFIG"},
+	}},
 	{"a new account inherits a home", "add --adopt", stageHome, []guardEntry{
 		withConsent("user invite URL bob", " --adopt"),
 		withConsent("user invite URL deleted", " --adopt"),
@@ -168,9 +194,10 @@ func newGuardSite(t *testing.T) *guardSite {
 policy:
   access:
     - {name: home, repositories: ["home/{user}/**"], push: [users]}
-    - {name: operators, repositories: ["**"], push: [root], delete: [root], admin: [root]}
+    - {name: operators, repositories: ["**"], push: [root], delete: [root], admin: [root], report: [root]}
   retention:
     - {name: releases, repositories: ["prod/**"], tags: ["v*"], newest: 2}
+    - {name: budget, repositories: ["ci/**"], tags: ["*"], bytes: 1GiB}
 `)
 	s.Configure("storage: {", "storage: {delete: {enabled: true}, ")
 	s.pusher = s.Serve()
@@ -277,6 +304,53 @@ func stageReleases(s *guardSite) func() bool {
 	s.root.Push("old", registrytest.Image("2"), "v2")
 	s.root.Push("prod/app", registrytest.Image("9"), "v9")
 	return func() bool { return s.digestOf("prod/app", "v1") != "" }
+}
+
+func stageBudget(s *guardSite) func() bool {
+	stageReleases(s)
+	return func() bool { return s.digestOf("ci/archive", "v1") != "" }
+}
+
+func (s *guardSite) report(images ...string) {
+	clitest.MustRun(s.T, "running", "report", s.Base, "production", "--host", "registry.test", "--file", s.Write("report", strings.Join(images, "\n")))
+}
+
+// A refused removal must also leave the images that do not run.
+func stageRunning(s *guardSite) func() bool {
+	image := s.root.Push("app", registrytest.Image("running"), "1", "alias")
+	s.root.Push("app", registrytest.Image("idle"), "idle")
+	s.report("registry.test/app:1")
+	s.placeholders = append(s.placeholders, "RUNNING", string(image.Digest))
+	return func() bool { return s.digestOf("app", "1") == "" || s.digestOf("app", "idle") == "" }
+}
+
+func stageOtherHost(s *guardSite) func() bool {
+	deployed := s.root.Push("app", registrytest.Image("deployed"), "latest")
+	s.root.Push("app", registrytest.Image("next"), "latest")
+	s.report("registry.internal/app@" + string(deployed.Digest))
+	return func() bool { return s.digestOf("app", string(deployed.Digest)) == "" }
+}
+
+func stageRepeatedPush(s *guardSite) func() bool {
+	old := s.root.Push("app", registrytest.Image("old"), "stable")
+	s.root.Push("app", registrytest.Image("current"), "stable")
+	s.Run(0, "rm app:stable")
+	s.root.Push("app", registrytest.Image("current"), "stable")
+	s.placeholders = append(s.placeholders, "OLD", string(old.Digest))
+	return func() bool { return s.digestOf("app", "stable") == string(old.Digest) }
+}
+
+func stageBlockedV1(s *guardSite) func() bool {
+	clitest.OnStore(s.T, filepath.Join(s.Dir, "data"), func(ctx context.Context, session *elliptics.Session) {
+		v1test.Push(ctx, s.T, v1.New(session), "team/app", "1", &v1test.Image{Files: []v1test.File{{Name: "app", Body: "malicious"}}})
+	})
+	s.Run(0, "import-v1")
+	s.Run(0, "block add team/app:1 --reason INC-17")
+	s.Run(0, "rm team/app:1")
+	return func() bool {
+		_, err := s.pusher.Store.Tag(s.T.Context(), "team/app", "1")
+		return err == nil
+	}
 }
 
 func stageHome(s *guardSite) func() bool {

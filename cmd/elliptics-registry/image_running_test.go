@@ -71,7 +71,7 @@ warning: ignored local image IDs, which name no repository: 0123456789ab
 	require.Contains(t, string(s.Get("ci", "/ui/delete?repository=prod/app&tag=2")), `"production"`)
 	require.NotContains(t, string(s.Get("ci", "/ui/delete?repository=prod/app&tag=4&untag=2")), "production")
 	require.Contains(t, clitest.RunIn(t, s.Dir, "repository", "rm", "--dry-run", "prod/app").ErrOut, "warning: prod/app runs in production")
-	require.Contains(t, clitest.RunIn(t, s.Dir, "rm", "prod/app:1").ErrOut, "warning: prod/app:1 runs in production")
+	require.Contains(t, clitest.RunIn(t, s.Dir, "rm", "--yes", "prod/app:1").ErrOut, "warning: prod/app:1 runs in production")
 	status.Rehearse(t, "running-image-deleted", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "prod/app:1")
 		require.Regexp(t, `undelete http\S+ prod/app:1@sha256:`, s.Report(0, "k8s", all, "--host", "alias.test"))

@@ -39,6 +39,10 @@ func TestCommandsAreAudited(t *testing.T) {
 	run("undelete", "shop/app@"+string(app.Digest)) // a repeated undelete changes nothing
 	run("purge", "--yes", "shop/leak@"+string(leak.Digest))
 	run("repository", "rm", "shop/old")
+	other := clitest.Upstream(t, func(p *clitest.Pusher) { p.Image("shop/app", "1.0", "bert", "another app", nil) })
+	run("import", "--overwrite", "--dry-run", other, "shop/app")
+	run("import", "--overwrite", other, "shop/app")
+	run("import", "--overwrite", other, "shop/app") // a repeated import changes nothing
 	secret := strings.TrimSpace(run("token", "create", "--for", "robot:ci", "--actions", "pull"))
 	run("token", "revoke", secret)
 
@@ -52,7 +56,7 @@ func TestCommandsAreAudited(t *testing.T) {
 	}
 	require.Equal(t, []string{
 		"delete shop/app", "undelete shop/app", "undelete shop/app failed", "purge shop/leak", "delete shop/old", "delete shop/old",
-		"token create robot:ci", "token revoke robot:ci",
+		"push shop/app", "token create robot:ci", "token revoke robot:ci",
 	}, got)
 }
 

@@ -56,15 +56,15 @@ var removalPaths = []removalPath{
 	}},
 	{
 		name: "rm", warning: "runs in production", problem: "running-image-deleted",
-		remove: func(r *removalTrial) string { return r.Run(0, "rm "+r.byTag()) },
+		remove: func(r *removalTrial) string { return r.Run(0, "rm --yes "+r.byTag()) },
 	},
 	{
 		name: "rm-from-cache", mirrored: true, warning: "runs in production",
-		remove: func(r *removalTrial) string { return r.Run(0, "rm "+r.byTag()) },
+		remove: func(r *removalTrial) string { return r.Run(0, "rm --yes "+r.byTag()) },
 	},
 	{
 		name: "repository-rm", warning: "runs in production", problem: "running-image-deleted",
-		remove: func(r *removalTrial) string { return r.Run(0, "repository rm "+r.repository) },
+		remove: func(r *removalTrial) string { return r.Run(0, "repository rm --yes "+r.repository) },
 	},
 	{
 		name: "purge", warning: "runs in production", problem: "running-image-lost",
@@ -81,7 +81,7 @@ var removalPaths = []removalPath{
 	{
 		name: "page", warning: `"production"`, problem: "running-image-deleted",
 		remove: func(r *removalTrial) string {
-			return string(r.Must(http.StatusOK, "ci", "POST", "/ui/delete", "application/json", fmt.Appendf(nil, `{"repository": %q, "tag": %q}`, r.repository, r.tag)))
+			return string(r.Must(http.StatusOK, "ci", "POST", "/ui/delete", "application/json", fmt.Appendf(nil, `{"repository": %q, "tag": %q, "yes": true}`, r.repository, r.tag)))
 		},
 	},
 	{

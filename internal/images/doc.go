@@ -64,6 +64,11 @@
 // A pin can expire before its request ends, and a purge ignores pins after its wait. A push
 // therefore still undoes a deletion that has overlooked it (put_restore.go, put.findChild).
 //
+// # The gate
+//
+// Every change of a tag or a manifest names its way, and a Gate applies the rules that package
+// permit lists for that way. A removal is a method of a permit, which only a Gate makes.
+//
 // # Operations
 //
 // A PUT of a blob (blob.go, upload.go) adds a back-reference from the blob to the repository, and

@@ -143,7 +143,7 @@ func (g *Gate) immutableRule(ctx context.Context, repository, tag string, curren
 	if g.freezesNewTags() {
 		return rule.Name, true, nil
 	}
-	if current == "" || g.store.opt.Origin != "" { // A proxy has only cached manifests.
+	if current == "" {
 		return "", false, nil
 	}
 	rec, err := g.store.records.Read(ctx, db.ManifestKey(repository, current))

@@ -39,7 +39,7 @@ type RemovedImage struct {
 // RemoveImage removes a tag with its image, or a manifest with its tags. It can fail with
 // ErrTagUnknown, ErrManifestUnknown, or ErrPrecondition. It fails with *InUseError if an index
 // refers to the manifest or if an unfinished push keeps the image, and with *PolicyError or
-// ErrRunning if a rule refuses. After ErrRunning, the result describes the refused removal.
+// ErrRunning if a rule refuses.
 func (g *Gate) RemoveImage(ctx context.Context, request RemoveImage) (done RemovedImage, err error) {
 	s := g.store
 	if request.DryRun {
@@ -88,6 +88,25 @@ func (g *Gate) RemoveImage(ctx context.Context, request RemoveImage) (done Remov
 	}
 	_, err = tag.Delete(ctx, done.Digest)
 	return done, err
+}
+
+// CheckConsent fails with ErrRunning if one of several removals would, so that a caller can refuse
+// them all before the first. It leaves other refusals to RemoveImage.
+func (g *Gate) CheckConsent(ctx context.Context, requests []RemoveImage) error {
+	mayRun := func(r RemoveImage) bool { return g.checkRunning(ctx, ImageRef{Repository: r.Repository}) != nil }
+	if !slices.ContainsFunc(requests, mayRun) {
+		return nil
+	}
+	// Only the removal of an image's last tag takes the image, so rehearse them in order.
+	return g.store.WithScratch(func(scratch *Store) error {
+		for _, request := range requests {
+			_, err := scratch.Gate(g.actor).RemoveImage(ctx, request)
+			if errors.Is(err, ErrRunning) || IsUnavailable(err) {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 // planRemoval works out the effect of a request, and applies the rules to it.

@@ -46,6 +46,9 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 	case i >= 0 && d == "" && wasUndeleted: // Two people may respond to the same accident.
 		return fmt.Errorf("%s: %w: an undelete has already pointed the tag to %s; to undo that, undelete %s",
 			&u.request, ErrNotDeleted, t.Digest, Name(u.request.Repository, t.Name, t.History[i].Digest))
+	case i >= 0 && d == "" && wasPushedBack(t, i): // CI may have repaired the accident.
+		return fmt.Errorf("%s: %w: a push has already brought the deleted tag back; to move it to its previous image, undelete %s",
+			&u.request, ErrNotDeleted, Name(u.request.Repository, t.Name, t.History[i].Digest))
 	case i < 0 && d == "":
 		return fmt.Errorf("%s: %w: the tag has never pointed to another image", &u.request, ErrNotDeleted)
 	case i < 0:
@@ -58,6 +61,17 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 		return fmt.Errorf("%s:%s: %w: another request has set the tag; see its history", u.request.Repository, t.Name, ErrPrecondition)
 	}
 	return nil
+}
+
+// wasPushedBack reports whether a tag was deleted, and then pushed again with the same image.
+// previous is the result of previousBuild.
+func wasPushedBack(t *db.Tag, previous int) bool {
+	for i, c := range t.History[:previous] {
+		if t.Digest != "" && c.Digest == "" && t.History[i+1].Digest == t.Digest {
+			return true
+		}
+	}
+	return false
 }
 
 // maxPartLead is the longest time by which a part precedes its index within one push. An image that

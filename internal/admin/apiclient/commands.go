@@ -50,18 +50,18 @@ func (c Commands) Space(ctx context.Context, q imageadmin.SpaceQuery) (*imageadm
 }
 
 // Remove removes images. It removes none unless the login may remove all.
-func (c Commands) Remove(ctx context.Context, wanted []images.ImageRef, dryRun bool) (*imageadmin.Removals, error) {
+func (c Commands) Remove(ctx context.Context, wanted []images.ImageRef, opt imageadmin.RemoveOptions) (*imageadmin.Removals, error) {
 	names := make([]string, len(wanted))
 	for i, image := range wanted {
 		names[i] = image.String()
 	}
-	result, err := Do(ctx, c.client, ops.Remove, ops.RemoveRequest{Images: names, DryRun: dryRun})
+	result, err := Do(ctx, c.client, ops.Remove, ops.RemoveRequest{Images: names, DryRun: opt.DryRun, Yes: opt.Yes})
 	return cmp.Or(result, new(imageadmin.Removals)), err
 }
 
 // RemoveRepository removes a repository in one request, so it reports no progress.
-func (c Commands) RemoveRepository(ctx context.Context, repository string, dryRun bool, _ imageadmin.Progress) (*imageadmin.RemovedRepository, error) {
-	return Do(ctx, c.client, ops.RemoveRepository, ops.RemoveRepositoryRequest{Repository: repository, DryRun: dryRun})
+func (c Commands) RemoveRepository(ctx context.Context, repository string, opt imageadmin.RemoveOptions, _ imageadmin.Progress) (*imageadmin.RemovedRepository, error) {
+	return Do(ctx, c.client, ops.RemoveRepository, ops.RemoveRepositoryRequest{Repository: repository, DryRun: opt.DryRun, Yes: opt.Yes})
 }
 
 // Undelete restores a tag, an image, or a repository.

@@ -12,20 +12,25 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 )
 
-// RemoveImage removes a tag with its image, or a manifest with its tags. With keepImage, it removes
-// only the tag. A digest must be complete.
-func (o Operator) RemoveImage(ctx context.Context, image images.ImageRef, keepImage bool) (report ImageRemoval, err error) {
-	done, err := o.gate().RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest, KeepImage: keepImage})
+// RemoveImage removes a tag with its image, or a manifest with its tags. A digest must be complete.
+func (o Operator) RemoveImage(ctx context.Context, request images.RemoveImage) (report ImageRemoval, err error) {
+	done, err := o.gate().RemoveImage(ctx, request)
+	image := images.ImageRef{Repository: request.Repository, Tag: request.Tag, Digest: request.Digest}
 	o.auditRemoval(image, done, err)
 	report = ImageRemoval{Reference: image.String(), Digest: done.Digest, NeededBy: done.User, Tags: append([]string{}, done.Tags...)}
 	if err != nil {
 		return report, err
 	}
 	report.Complete = true
-	report.Removed = !keepImage && done.User == ""
+	report.Removed = !request.KeepImage && done.User == ""
 	report.Until = deadline(done.Until)
 	report.RunningErr = o.findEnvironments(ctx, image.Repository, &report)
 	return report, nil
+}
+
+// CheckConsent fails with images.ErrRunning if the removals need o.Consents. It changes nothing.
+func (o Operator) CheckConsent(ctx context.Context, removals []images.RemoveImage) error {
+	return o.gate().CheckConsent(ctx, removals)
 }
 
 // auditRemoval records what was removed, or the request if it has failed.

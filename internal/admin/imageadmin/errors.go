@@ -42,7 +42,7 @@ func KindOf(err error) Kind {
 		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 	}
 	switch {
-	case isAny(images.ErrTooLate, images.ErrNotDeleted, images.ErrBlobUnknown, images.ErrDenied, images.ErrPrecondition, images.ErrBeingDeleted),
+	case isAny(images.ErrTooLate, images.ErrNotDeleted, images.ErrBlobUnknown, images.ErrDenied, images.ErrPrecondition, images.ErrBeingDeleted, images.ErrRunning),
 		errors.As(err, new(*images.InUseError)):
 		return Refused
 	case isAny(images.ErrNameUnknown, images.ErrTagUnknown, images.ErrManifestUnknown):

@@ -35,6 +35,7 @@ type Operator struct {
 	TrailSize func(context.Context) int64
 	By        string // the actor in the histories of tags
 	IsAdmin   bool   // see permit.Actor
+	Consents  bool   // running images may be removed
 	// Audit is called after each attempted change, with its error. It may be nil.
 	Audit func(action string, image images.ImageRef, err error)
 	// Collector frees quotas. The default has no options.
@@ -97,7 +98,7 @@ func (o Operator) WithDryRun(dryRun bool, f func(Operator) error) error {
 
 // gate returns the gate for removals.
 func (o Operator) gate() *images.Gate {
-	return o.Store.Gate(permit.Actor{Way: permit.Remove, Name: o.By, IsAdmin: o.IsAdmin, Consents: true})
+	return o.Store.Gate(permit.Actor{Way: permit.Remove, Name: o.By, IsAdmin: o.IsAdmin, Consents: o.Consents})
 }
 
 func (o Operator) audit(action string, image images.ImageRef, err error) {

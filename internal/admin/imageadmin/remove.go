@@ -35,11 +35,46 @@ type Removals struct {
 	// Images has the requested images in order, up to the error that has stopped the removal.
 	Images         []ImageRemoval `json:"images"`
 	RunningUnknown bool           `json:"running_unknown,omitempty"` // the lists of running images are unreadable
+	// An image may be running, so the removal needs yes, and this is only its preview.
+	NeedsYes bool `json:"needs_yes,omitempty"`
+}
+
+// RemoveOptions apply to Remove and RemoveRepository.
+type RemoveOptions struct {
+	DryRun bool
+	Yes    bool // also remove running images
 }
 
 // Remove removes images. It continues after an unknown or protected image, and joins those errors.
 // It stops at any other error, which would probably affect the remaining images too.
-func (o Operator) Remove(ctx context.Context, wanted []images.ImageRef, dryRun bool) (*Removals, error) {
+//
+// If an image is running and opt.Yes is not set, Remove only previews the removal. Unless that was
+// requested, it then fails with images.ErrRunning.
+func (o Operator) Remove(ctx context.Context, wanted []images.ImageRef, opt RemoveOptions) (*Removals, error) {
+	o.Consents = opt.Yes
+	var removals []images.RemoveImage
+	for _, image := range wanted {
+		if d, err := o.expandFromRepository(ctx, image); err == nil { // addRemoval reports the error.
+			removals = append(removals, images.RemoveImage{Repository: image.Repository, Tag: image.Tag, Digest: d})
+		}
+	}
+	refusal := o.CheckConsent(ctx, removals)
+	if refusal == nil {
+		return o.removeAll(ctx, wanted, opt.DryRun)
+	}
+	if !errors.Is(refusal, images.ErrRunning) {
+		return &Removals{Images: []ImageRemoval{}}, refusal
+	}
+	o.Consents = true
+	preview, err := o.removeAll(ctx, wanted, true)
+	preview.NeedsYes = true
+	if opt.DryRun {
+		return preview, err
+	}
+	return preview, refusal
+}
+
+func (o Operator) removeAll(ctx context.Context, wanted []images.ImageRef, dryRun bool) (*Removals, error) {
 	result := &Removals{Images: []ImageRemoval{}}
 	return result, o.WithDryRun(dryRun, func(o Operator) error {
 		var failures []error
@@ -62,7 +97,7 @@ func (o Operator) addRemoval(ctx context.Context, image images.ImageRef, dryRun 
 	if image.Digest, err = o.expandFromRepository(ctx, image); err != nil {
 		return err
 	}
-	report, err := o.RemoveImage(ctx, image, false)
+	report, err := o.RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest})
 	report.DryRun = dryRun
 	result.RunningUnknown = result.RunningUnknown || report.RunningErr != nil
 	result.Images = append(result.Images, report)
@@ -110,6 +145,7 @@ type RemovedRepository struct {
 	Items          []RemovedItem `json:"items,omitempty"`           // only in a dry run
 	Running        []string      `json:"running,omitempty"`         // the environments that run any of its images
 	RunningUnknown bool          `json:"running_unknown,omitempty"` // the lists of running images are unreadable
+	NeedsYes       bool          `json:"needs_yes,omitempty"`       // an image may be running, so the removal needs yes
 }
 
 // RemovedItem is a tag or a manifest of a removed repository.
@@ -121,8 +157,26 @@ type RemovedItem struct {
 	Size      int64         `json:"size,omitempty"` // the size of the manifest itself, in bytes
 }
 
-// RemoveRepository removes all images of a repository. The progress counts manifests.
-func (o Operator) RemoveRepository(ctx context.Context, repository string, dryRun bool, progress Progress) (*RemovedRepository, error) {
+// RemoveRepository removes all images of a repository. The progress counts manifests. If an image
+// is running and opt.Yes is not set, it fails with images.ErrRunning, except in a dry run.
+func (o Operator) RemoveRepository(ctx context.Context, repository string, opt RemoveOptions, progress Progress) (*RemovedRepository, error) {
+	o.Consents = opt.Yes
+	result, err := o.removeRepository(ctx, repository, opt.DryRun, progress)
+	needsYes := errors.Is(err, images.ErrRunning)
+	if needsYes && opt.DryRun {
+		o.Consents = true
+		result, err = o.removeRepository(ctx, repository, true, progress)
+	}
+	result.NeedsYes = needsYes
+	if result.Manifests > 0 || needsYes {
+		list, err := running.Read(ctx, o.Store)
+		result.Running = list.WhereAny(repository)
+		result.RunningUnknown = err != nil
+	}
+	return result, err
+}
+
+func (o Operator) removeRepository(ctx context.Context, repository string, dryRun bool, progress Progress) (*RemovedRepository, error) {
 	result := new(RemovedRepository)
 	manifests := 0
 	var lastAudited digest.Digest
@@ -142,17 +196,12 @@ func (o Operator) RemoveRepository(ctx context.Context, repository string, dryRu
 		}
 	}
 	done, err := o.gate().RemoveRepository(ctx, images.RemoveRepository{Repository: repository, DryRun: dryRun, Found: found})
-	if !dryRun {
+	if !dryRun && !errors.Is(err, images.ErrRunning) {
 		o.audit(ActionDelete, images.ImageRef{Repository: repository}, err)
 	}
 	result.RepositoryRemoval = RepositoryRemoval{
 		DryRun: dryRun, Repository: repository, Complete: err == nil,
 		Manifests: done.Manifests, Tags: done.Tags, Until: deadline(done.Until),
-	}
-	if done.Manifests > 0 {
-		list, err := running.Read(ctx, o.Store)
-		result.Running = list.WhereAny(repository)
-		result.RunningUnknown = err != nil
 	}
 	return result, err
 }

@@ -82,6 +82,16 @@ func (o Operator) TagRetention(ctx context.Context, repository string) (names []
 	return names
 }
 
+// Budgets returns the names of the retention rules whose budget of bytes a repository uses.
+func (o Operator) Budgets(ctx context.Context, repository string) (names []string) {
+	for _, rule := range o.retentionOf(ctx, repository) {
+		if rule.HasBudget() {
+			names = append(names, rule.Name)
+		}
+	}
+	return names
+}
+
 func (o Operator) retentionOf(ctx context.Context, repository string) []*policy.Retention {
 	rules := o.Store.Rules().Retained(repository)
 	if o.OtherRetention != nil {

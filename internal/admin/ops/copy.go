@@ -57,6 +57,8 @@ type Copied struct {
 	PullRules []string `json:"pull_rules,omitempty"` // the destination's enforced pull rules
 	// The retention rules that delete tags in the destination. Only a dry run has them.
 	Retention []string `json:"retention,omitempty"`
+	// The retention rules whose budget of bytes the destination shares. Only a dry run has them.
+	Budgets []string `json:"budgets,omitempty"`
 	// Why a quota would refuse the copy. Only a dry run has it.
 	OverQuota string `json:"over_quota,omitempty"`
 	// Further warnings for people.

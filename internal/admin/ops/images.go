@@ -53,12 +53,14 @@ type SpaceRequest struct {
 type RemoveRequest struct {
 	Images []string `json:"image" param:"required,verbatim"` // REPOSITORY:TAG or REPOSITORY@DIGEST
 	DryRun bool     `json:"dry_run,omitempty"`
+	Yes    bool     `json:"yes,omitempty"` // also remove running images
 }
 
 // RemoveRepositoryRequest names the repository to remove.
 type RemoveRepositoryRequest struct {
 	Repository string `json:"repository" param:"required"`
 	DryRun     bool   `json:"dry_run,omitempty"`
+	Yes        bool   `json:"yes,omitempty"` // also remove running images
 }
 
 // UndeleteRequest names a deleted tag, image, or repository.

@@ -220,6 +220,9 @@ func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.St
 	}
 	return local.WithImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
 		if !f.options.DryRun {
+			if err := local.AuditImport(settings, store); err != nil {
+				return err
+			}
 			gc.New(store, gc.Options{}).InitCursors(cmd.Context())
 		}
 		if f.tokens {

@@ -124,6 +124,9 @@ func (f *importV1Flags) run(cmd *cobra.Command, args []string) (err error) {
 		}
 		defer func() { err = errors.Join(err, closeSource()) }()
 		if !f.dryRun {
+			if err := local.AuditImport(settings, store); err != nil {
+				return err
+			}
 			gc.New(store, gc.Options{}).InitCursors(cmd.Context())
 		}
 		target := importv1.NewTarget(store)

@@ -54,7 +54,8 @@ DESTINATION. An image that a pull rule refuses is not copied. An existing tag mo
 with a push. The tag is set last, so an interrupted copy can be repeated.
 
 Retention counts copies as new pushes. The copy of a whole repository therefore needs
---yes if a rule deletes tags in DESTINATION, and DESTINATION has tags that SOURCE lacks.
+--yes if a rule with bytes covers DESTINATION. It also does if another rule deletes tags
+in DESTINATION, and DESTINATION has tags that SOURCE lacks.
 
 With --wait, the tag is set only once the pull rules of DESTINATION accept the copy, for
 example after its scan. The tag stays unchanged if a rule refuses the copy (status 1), or
@@ -273,32 +274,44 @@ func concernsOneImage(err error) bool {
 	return apiclient.Code(err) == apicode.Conflict || apiclient.Code(err) == apicode.NotFound
 }
 
-// checkRetention refuses to copy a repository's tags if they could make retention delete the
-// destination's own tags. A dry run only warns.
+// checkRetention refuses to copy a repository's tags if they could make retention delete other
+// images. A dry run only warns.
 func (c *copyRun) checkRetention(ctx context.Context, source images.ImageRef, tags []imageadmin.ListedTag) error {
 	if c.mayDisplace {
 		return nil
 	}
-	own, err := c.tagsOfDestination(ctx, tags)
+	danger, err := c.retentionDanger(ctx, source, tags)
 	if err != nil {
 		return err
 	}
-	if len(own) == 0 {
+	if danger == "" {
 		return nil
 	}
-	rules, err := c.retentionOfDestination(ctx, source, tags)
-	if err != nil {
-		return err
-	}
-	if len(rules) == 0 {
-		return nil
-	}
-	danger := fmt.Sprintf("the copies count as new pushes, so %s may delete these tags of %s: %s", ops.DescribeRetention(rules), c.request.Destination, cli.FirstFew(own))
 	if c.request.DryRun {
 		fmt.Fprintf(cli.PrintableLines(c.show.Stderr()), "warning: %s; the copy needs --yes\n", danger)
 		return nil
 	}
 	return cli.Usagef("nothing was copied, because %s; change the rule, or accept the loss with --yes", danger)
+}
+
+// retentionDanger says what retention may delete because of the copies, or returns "".
+func (c *copyRun) retentionDanger(ctx context.Context, source images.ImageRef, tags []imageadmin.ListedTag) (string, error) {
+	preview, err := c.previewFirst(ctx, source, tags)
+	if err != nil {
+		return "", err
+	}
+	const cause = "the copies count as new pushes, so "
+	if len(preview.Budgets) > 0 {
+		return cause + ops.DescribeRetention(preview.Budgets) + " may delete other images to stay within its bytes, also in other repositories", nil
+	}
+	if len(preview.Retention) == 0 {
+		return "", nil
+	}
+	own, err := c.tagsOfDestination(ctx, tags)
+	if len(own) == 0 {
+		return "", err
+	}
+	return fmt.Sprintf(cause+"%s may delete these tags of %s: %s", ops.DescribeRetention(preview.Retention), c.request.Destination, cli.FirstFew(own)), nil
 }
 
 // tagsOfDestination returns the destination's tags, except for the given ones.
@@ -322,14 +335,14 @@ func (c *copyRun) tagsOfDestination(ctx context.Context, except []imageadmin.Lis
 	return names, nil
 }
 
-// retentionOfDestination previews the first tag that can be copied, which names the rules.
-func (c *copyRun) retentionOfDestination(ctx context.Context, source images.ImageRef, tags []imageadmin.ListedTag) ([]string, error) {
+// previewFirst previews the first tag that can be copied, which names the rules.
+func (c *copyRun) previewFirst(ctx context.Context, source images.ImageRef, tags []imageadmin.ListedTag) (ops.Copied, error) {
 	for _, tag := range tags {
 		source.Tag = tag.Name
 		preview, err := c.commands.Copy(ctx, ops.CopyRequest{Source: source.String(), Destination: c.request.Destination, DryRun: true})
 		if !concernsOneImage(err) {
-			return preview.Retention, err
+			return preview, err
 		}
 	}
-	return nil, nil
+	return ops.Copied{}, nil
 }

@@ -27,7 +27,7 @@ func Repository() *cobra.Command {
 func repositoryRmCommand() *cobra.Command {
 	var registry target.Registry
 	var report cli.ReportFlags
-	var dry bool
+	var opt imageadmin.RemoveOptions
 	cmd := &cobra.Command{
 		Use:   "rm [URL] NAME",
 		Short: "Remove a repository with all of its images",
@@ -38,7 +38,8 @@ repository disappears from the catalog, unless images are pushed to it meanwhile
 which is one day by default. After that, layers that no other repository uses are
 removed. If this command is interrupted, run it again.
 
-If the repository has an immutable tag, nothing is removed. Registries can keep running.` + target.URLHelp + cli.ExitHelp,
+If the repository has an immutable tag, nothing is removed. If an environment reports one
+of its images as running, nothing is removed without --yes. Registries can keep running.` + target.URLHelp + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			if err := target.CheckRepository(args[0]); err != nil {
@@ -48,23 +49,26 @@ If the repository has an immutable tag, nothing is removed. Registries can keep 
 				return err
 			}
 			return registry.Run(cmd, func(operator target.ImageOperator) error {
-				return removeRepository(cmd, &registry, operator, args[0], dry, &report)
+				return removeRepository(cmd, &registry, operator, args[0], opt, &report)
 			})
 		}),
 	}
 	registry.Attach(cmd)
 	report.AddFlags(cmd, "print nothing")
-	cli.DryRunVar(cmd.Flags(), &dry, "only list what would be removed")
+	cli.DryRunVar(cmd.Flags(), &opt.DryRun, "only list what would be removed")
+	cmd.Flags().BoolVar(&opt.Yes, "yes", false, "also remove running images")
 	return cmd
 }
 
-func removeRepository(cmd *cobra.Command, registry *target.Registry, operator target.ImageOperator, repository string, dry bool, flags *cli.ReportFlags) error {
+func removeRepository(
+	cmd *cobra.Command, registry *target.Registry, operator target.ImageOperator, repository string, opt imageadmin.RemoveOptions, flags *cli.ReportFlags,
+) error {
 	name, err := operator.Resolve(cmd.Context(), repository)
 	if err != nil {
 		return err
 	}
 	show := cli.StartProgress(cmd, flags.Quiet)
-	removed, err := operator.RemoveRepository(cmd.Context(), name.Repository, dry, target.ShowStage(show, "removing", "manifests"))
+	removed, err := operator.RemoveRepository(cmd.Context(), name.Repository, opt, target.ShowStage(show, "removing", "manifests"))
 	show.End()
 	if removed == nil {
 		return err
@@ -75,7 +79,7 @@ func removeRepository(cmd *cobra.Command, registry *target.Registry, operator ta
 	}
 	if err == nil || removed.Manifests > 0 {
 		verb := "removed"
-		if dry {
+		if opt.DryRun {
 			verb = "would remove"
 		}
 		fmt.Fprintf(text, "%s %s and %s of %s\n", verb, cli.Plural(removed.Manifests, "manifest"), cli.Plural(removed.Tags, "tag"), name.Repository)
@@ -86,6 +90,9 @@ func removeRepository(cmd *cobra.Command, registry *target.Registry, operator ta
 	cli.WarnOfEnvironments(cmd, name.Repository, removed.Running, nil)
 	if removed.RunningUnknown {
 		cmd.PrintErrln(runningUnknownWarning)
+	}
+	if removed.NeedsYes {
+		err = askForYes(cmd, opt.DryRun, err)
 	}
 	if err == nil && name.Mirrored {
 		fmt.Fprintln(text, "it is mirrored, so the next pull fetches its images again; to keep them out:", registry.Suggest("mirror block", name.Repository))

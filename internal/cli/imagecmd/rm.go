@@ -34,19 +34,21 @@ func Rm() *cobra.Command {
 		Short:   "Remove images",
 		Long: `Remove images. REPOSITORY:TAG removes the tag, and also the image unless another tag or
 an index uses it. REPOSITORY@DIGEST removes the image and all of its tags. If one image
-cannot be removed, the rest still are.
+cannot be removed, the rest still are. If an environment reports one of them as running,
+nothing is removed without --yes.
 
 "undelete" restores the image for a day, or as long as storage.elliptics.keepdeleted
 says. After that, layers that no other image uses are removed. Tags that a policy makes
 immutable cannot be removed.
 
 REPOSITORY --untagged removes the images that "ls --untagged" lists, which breaks
-deployments that pin them by digest. It keeps running images, and those that were pushed
-without a tag in the last 70 minutes. "undelete REPOSITORY --untagged" undoes it.
+deployments that pin them by digest. Even with --yes, it keeps running images, and those
+that were pushed without a tag in the last 70 minutes. "undelete REPOSITORY --untagged"
+undoes it.
 
 Deleted images count towards a quota while they can be restored. --free makes all
 deletions in the repository permanent, including earlier ones and those of other users.
-That cannot be undone, so on a terminal, the command asks first, unless --yes is given.
+That cannot be undone, so the command needs --yes. On a terminal, it asks instead.
 It frees nothing if a removal fails. REPOSITORY --free removes no further images.
 
 To remove a whole repository, use "repository rm". To remove a secret permanently, use
@@ -61,7 +63,7 @@ Registries can run meanwhile.` + target.URLHelp + cli.ExitHelp,
 	cmd.Flags().BoolVar(&f.untagged, "untagged", false, "remove the untagged images of each REPOSITORY")
 	cmd.Flags().BoolVar(&f.digestTagged, "digest-tagged", false, "with --untagged, also remove the images that have lost all tags but sha256-HEX")
 	cmd.Flags().BoolVar(&f.free, "free", false, "then make all deletions in these repositories permanent, to free their quota")
-	cmd.Flags().BoolVar(&f.yes, "yes", false, "with --free, do not ask for confirmation on a terminal")
+	cmd.Flags().BoolVar(&f.yes, "yes", false, "also remove running images, and do not ask before --free")
 	return cmd
 }
 
@@ -85,9 +87,6 @@ func (f *rmFlags) run(cmd *cobra.Command, args []string) error {
 }
 
 func (f *rmFlags) parse(args []string) (wanted []images.ImageRef, err error) {
-	if f.yes && !f.free {
-		return nil, cli.Usagef("--yes has no effect without --free")
-	}
 	for _, arg := range args {
 		image, err := target.ParseReference(arg)
 		switch {
@@ -187,7 +186,7 @@ func (r *rmRun) removeImages(wanted []images.ImageRef) error {
 	if len(wanted) == 0 {
 		return nil
 	}
-	result, err := r.operator.Remove(r.cmd.Context(), wanted, r.dry)
+	result, err := r.operator.Remove(r.cmd.Context(), wanted, imageadmin.RemoveOptions{DryRun: r.dry, Yes: r.yes})
 	for _, report := range result.Images {
 		r.reports = append(r.reports, report)
 		if len(wanted) > 1 {
@@ -201,14 +200,27 @@ func (r *rmRun) removeImages(wanted []images.ImageRef) error {
 	if result.RunningUnknown {
 		r.cmd.PrintErrln(runningUnknownWarning)
 	}
+	if result.NeedsYes {
+		return askForYes(r.cmd, r.dry, err)
+	}
 	return err
+}
+
+// askForYes ends a removal that needs --yes. err is its outcome, which is the refusal unless the
+// removal was a dry run.
+func askForYes(cmd *cobra.Command, dry bool, err error) error {
+	if dry {
+		cmd.PrintErrln("warning: an image may be running, so the removal needs --yes")
+		return err
+	}
+	return cli.Usagef("%v, so nothing was removed; to remove it anyway, add --yes", err)
 }
 
 const runningUnknownWarning = `warning: cannot check whether the removed images run; see "status"`
 
 func (r *rmRun) printRemoval(report imageadmin.ImageRemoval) {
 	verb, stays := "removed", "stays"
-	if r.dry {
+	if report.DryRun {
 		verb, stays = "would remove", "would stay"
 	}
 	for _, tag := range report.Tags {
@@ -227,7 +239,7 @@ func (r *rmRun) printRemoval(report imageadmin.ImageRemoval) {
 		}
 		fmt.Fprintf(r.text, "image %s %s: %s uses it\n", report.Digest, stays, user)
 	}
-	if report.Until != nil && !r.dry && !r.free {
+	if report.Until != nil && !report.DryRun && !r.free {
 		fmt.Fprintf(r.text, "to restore it until %s: %s\n", report.Until.Format(time.RFC3339), r.target.Suggest("undelete", restorable.String()))
 	}
 	if slices.ContainsFunc(r.names, func(n imageadmin.ResolvedName) bool { return n.Mirrored && n.Repository == image.Repository }) {

@@ -19,8 +19,8 @@ type FreeReport struct {
 	imageadmin.FreedQuota
 }
 
-// confirmFree checks that the deletions can become permanent, and warns of that. On a terminal, it
-// also asks the user.
+// confirmFree checks that the deletions can become permanent, and warns of that. Without --yes,
+// it asks the user, which takes a terminal.
 func (r *rmRun) confirmFree() error {
 	for _, name := range r.names {
 		if !name.HasQuota {
@@ -40,8 +40,11 @@ func (r *rmRun) confirmFree() error {
 	if r.untagged {
 		r.cmd.PrintErrln("warning: deployments that pin a removed image by its digest can no longer pull it; --dry-run lists the images")
 	}
-	if r.yes || !cli.IsTerminal(os.Stdin) || !cli.IsTerminal(r.cmd.ErrOrStderr()) {
+	if r.yes {
 		return nil
+	}
+	if !cli.IsTerminal(os.Stdin) || !cli.IsTerminal(r.cmd.ErrOrStderr()) {
+		return cli.Usagef("nothing was removed, because --free cannot be undone; without a terminal, it needs --yes")
 	}
 	r.cmd.PrintErr("Continue? [y/N] ")
 	answers := make(chan string, 1)

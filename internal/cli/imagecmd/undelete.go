@@ -35,8 +35,9 @@ default. An overwritten image stays until it is deleted.
   - REPOSITORY restores the images that "repository rm" has removed, or with --untagged,
     those of the latest "rm --untagged" that are still deleted.
 
-Registries can keep running, and the command is safe to repeat. If an undelete was the
-tag's latest change, REPOSITORY:TAG changes nothing, and prints the form with a digest.` + target.URLHelp + cli.ExitHelp,
+Registries can keep running, and the command is safe to repeat. If an undelete or a
+push of the same image has already brought the tag back, REPOSITORY:TAG changes nothing,
+and prints the form with a digest.` + target.URLHelp + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			want, err := target.ParseReference(args[0])

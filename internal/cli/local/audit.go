@@ -1,6 +1,7 @@
 package local
 
 import (
+	"context"
 	"log/slog"
 	"os"
 	"os/user"
@@ -67,4 +68,19 @@ func ImageAuditor(settings *config.Settings) (func(action string, image images.I
 		record.User = SystemUser()
 		log.Write(record.WithOutcome(err))
 	}, err
+}
+
+// AuditImport records each tag that the command sets in store, as a push by the system user.
+func AuditImport(settings *config.Settings, store *images.Store) error {
+	log, err := OpenAudit(settings)
+	if err != nil {
+		return err
+	}
+	user := SystemUser()
+	store.Watch(func(_ context.Context, c images.Change) {
+		if !c.Deleted && len(c.Tags) > 0 {
+			log.Write(access.Record{Action: access.Push, User: user, Repository: c.Repository, Digest: c.Digest, Tags: c.Tags})
+		}
+	})
+	return nil
 }

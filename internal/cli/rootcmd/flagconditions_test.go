@@ -16,8 +16,8 @@ import (
 // refuse a combination without effect, or have an entry in flagConditions.
 func TestDependentFlagsHaveACondition(t *testing.T) {
 	t.Parallel()
-	checkedByTheCommand := []string{"cluster status --timeout", "export --keep", "garbage-collect --include-expired", "import --password-file", "merge --node", "rm --yes", "undelete --cleanup"}
-	independent := []string{"elliptics iterate --to", "fsck --dry-run", "health --listen", "import --connections", "merge --dry-run", "node --listen"}
+	checkedByTheCommand := []string{"cluster status --timeout", "export --keep", "garbage-collect --include-expired", "import --password-file", "merge --node", "undelete --cleanup"}
+	independent := []string{"elliptics iterate --to", "fsck --dry-run", "health --listen", "import --connections", "merge --dry-run", "node --listen", "rm --yes"}
 	otherFlag := regexp.MustCompile(`--[a-z]`)
 	root := New()
 	var visit func(cmd *cobra.Command)

@@ -104,6 +104,8 @@ func (p *parser) member(name string) error {
 			return p.ignore()
 		}
 		return p.container("reference", nil) // a Kubernetes volume that mounts an image
+	case "seccompProfile":
+		return p.object(func(string) error { return p.container("ref", nil) }) // Only "oci" is an object.
 	case "metadata":
 		return p.metadata()
 	case "conditions", "tolerations", "projected": // These members are large, and never name an image.
@@ -168,6 +170,8 @@ func (p *parser) container(key string, byName map[string]Reference) error {
 		switch {
 		case name == "volumeMounts" && key == "imageID":
 			err = p.array(p.mountStatus)
+		case name == "securityContext":
+			err = p.object(p.member)
 		case p.decoder.PeekKind() != '"':
 			err = p.skip()
 		case name == "name":

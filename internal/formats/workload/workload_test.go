@@ -55,8 +55,12 @@ func TestRead(t *testing.T) {
 		"image volume":             {`{"spec": {"volumes": [{"image": {"reference": "r.test/app:1"}}]}}`, List{References: []string{tag}}},
 		"mounted digest":           {mounting(tag, pinned), List{References: []string{tag, pinned}}},
 		"mounted by another name":  {mounting(tag, "s.test/copy@sha256:"+hash), List{References: []string{tag, pinned, "s.test/copy@sha256:" + hash}, Inferred: []string{pinned}}},
-		"custom resource":          {`{"spec": {"roles": [{"template": {"spec": {"initContainers": [{"image": "r.test/app:1"}]}}}]}}`, List{References: []string{tag}}},
-		"lines":                    {"\n r.test/app:1 \r\n0123456789ab\nr.test/app:1", List{References: []string{tag}, IDs: []string{"0123456789ab"}}},
+		"seccomp profile of a pod": {`{"spec": {"securityContext": {"seccompProfile": {"type": "OCI", "oci": {"ref": "` + pinned + `"}}}}}`, List{References: []string{pinned}}},
+		"seccomp profile of a container": {
+			`{"containers": [{"securityContext": {"seccompProfile": {"oci": {"ref": "` + pinned + `"}}}, "image": "r.test/app:1"}]}`, List{References: []string{tag, pinned}},
+		},
+		"custom resource": {`{"spec": {"roles": [{"template": {"spec": {"initContainers": [{"image": "r.test/app:1"}]}}}]}}`, List{References: []string{tag}}},
+		"lines":           {"\n r.test/app:1 \r\n0123456789ab\nr.test/app:1", List{References: []string{tag}, IDs: []string{"0123456789ab"}}},
 	} {
 		for encoding, input := range encodings(t, c.input) {
 			got, err := Read(iotest.OneByteReader(strings.NewReader(input)))

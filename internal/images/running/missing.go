@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running/runlist"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // All returns each running tag and digest once, sorted by repository. It does no I/O.
@@ -106,6 +107,20 @@ func (l *List) checkImage(ctx context.Context, image Image) (*Missing, digest.Di
 	}
 	m.Deleted, m.Until = m.Deleted.UTC().Truncate(time.Second), m.Until.UTC().Truncate(time.Second)
 	return m, manifest, nil
+}
+
+// HasDigest reports whether an image is named by a digest that its repository has. A manifest that
+// is restorable or unreadable counts.
+func HasDigest(ctx context.Context, s *images.Store, image Image) (bool, error) {
+	_, d := image.Split()
+	if isValid := d != "" && image.check() == nil; !isValid {
+		return false, nil
+	}
+	rec, err := s.Records().Read(ctx, db.ManifestKey(image.Repository, d))
+	if kv.IsUnreadable(err) {
+		return true, nil
+	}
+	return db.Visible(rec) || db.Restorable(rec) || db.Damaged(rec), err
 }
 
 // hasExisted reports whether a report of any environment has found the image in the registry.

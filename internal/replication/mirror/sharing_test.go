@@ -397,7 +397,7 @@ func TestModelsFindPlantedBugs(t *testing.T) {
 		{"a repository stays public for an hour", "private.go", "struct{}{}, publicTTL)", "struct{}{}, map[bool]time.Duration{false: publicTTL, true: time.Hour}[BUG])", "a private image was served"},
 		{"a moved tag skips the check", "private.go", "err := m.checkPublic(ctx, repository, images.ErrManifestUnknown)", "OLD; if BUG { err = nil }", "a private image was served"},
 		{"a cached tag ignores the mark", "tags.go", "m.checkMark(ctx, repository, images.ErrManifestUnknown); err != nil", "OLD && !BUG", "image was served"},
-		{"the start marks nothing", "unlisted.go", "isOwn && m.opt.Private(repository)", "OLD && !BUG", "an unlisted image was served"},
+		{"the start marks nothing", "marking.go", "isOwn && m.opt.Private(repository)", "OLD && !BUG", "an unlisted image was served"},
 		{"a mark is never cleared", "marks.go", "list == nil || !list.Has(name)", "OLD || BUG", "a cached tag was lost"},
 		{"only a HEAD reveals a move", "tags.go", "if now.Digest != have.Digest", "OLD && !BUG", "a private image was served"},
 		{"a configuration links nothing", "completion.go", `if source == ""`, "OLD || BUG", "a pulled image is not whole"},

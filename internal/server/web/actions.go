@@ -28,6 +28,8 @@ type Deletion struct {
 	Images     []DeletedEntry `json:"images"`
 	// The end of the restore period.
 	Until time.Time `json:"until"`
+	// An image may be running, so the deletion needs yes.
+	NeedsYes bool `json:"needs_yes,omitempty"`
 }
 
 // DeletedEntry describes a selected tag or image.
@@ -84,14 +86,8 @@ func newRestoreResult(repository string, restored ...images.Undeleted) *RestoreR
 // maxSelected limits the number of images that one request can delete.
 const maxSelected = 2 * pageSize
 
-// removal is one tag or image that the user has selected for deletion.
-type removal struct {
-	images.ImageRef
-	keepImage bool // delete only the tag
-}
-
 // selection reads the selected tags and images from a form.
-func selection(r *route.Request, form url.Values) (repository string, list []removal, err error) {
+func selection(r *route.Request, form url.Values) (repository string, list []images.RemoveImage, err error) {
 	repository = form.Get("repository")
 	if err := r.CheckChange(access.Delete, repository); err != nil {
 		return "", nil, err
@@ -101,13 +97,13 @@ func selection(r *route.Request, form url.Values) (repository string, list []rem
 		if images.CheckTag(tag) != nil || pinned && digest.Digest(d).Validate() != nil {
 			return "", nil, route.BadRequest("There is no tag of this name.")
 		}
-		list = append(list, removal{images.ImageRef{Repository: repository, Tag: tag, Digest: digest.Digest(d)}, i >= len(form["tag"])})
+		list = append(list, images.RemoveImage{Repository: repository, Tag: tag, Digest: digest.Digest(d), KeepImage: i >= len(form["tag"])})
 	}
 	for _, d := range form["digest"] {
 		if digest.Digest(d).Validate() != nil {
 			return "", nil, route.BadRequest("This is not a digest.")
 		}
-		list = append(list, removal{images.ImageRef{Repository: repository, Digest: digest.Digest(d)}, false})
+		list = append(list, images.RemoveImage{Repository: repository, Digest: digest.Digest(d)})
 	}
 	switch {
 	case len(list) == 0:
@@ -137,28 +133,38 @@ func (h *Handler) confirmDelete(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 	v := &Deletion{Repository: repository}
-	if err := h.operator(r).WithDryRun(true, func(o imageadmin.Operator) error { return v.preview(r, o, list) }); err != nil {
+	operator := h.operator(r)
+	operator.Consents = true
+	if err := operator.WithDryRun(true, func(o imageadmin.Operator) error { return v.preview(r, o, list) }); err != nil {
+		return nil, err
+	}
+	for i, entry := range v.Images {
+		list[i].Digest = entry.Digest // The tag may have moved.
+	}
+	err = h.operator(r).CheckConsent(r.Context(), list)
+	v.NeedsYes = errors.Is(err, images.ErrRunning)
+	if err != nil && !v.NeedsYes {
 		return nil, err
 	}
 	return &route.Page{Title: "Delete from " + repository, Section: "repositories", Template: "delete.html", View: v, Path: "delete?" + r.URL.RawQuery}, nil
 }
 
 // preview deletes the selection with an Operator that discards changes, and describes the outcome.
-func (d *Deletion) preview(r *route.Request, dryRun imageadmin.Operator, list []removal) error {
+func (d *Deletion) preview(r *route.Request, dryRun imageadmin.Operator, list []images.RemoveImage) error {
 	// If both tags of an image are selected, only the last removal says that the image goes.
 	last := make(map[digest.Digest]imageadmin.ImageRemoval)
 	for _, one := range list {
-		entry := DeletedEntry{Tag: one.Tag, Digest: one.Digest, TagOnly: one.keepImage}
-		done, err := dryRun.RemoveImage(r.Context(), one.ImageRef, one.keepImage)
+		entry := DeletedEntry{Tag: one.Tag, Digest: one.Digest, TagOnly: one.KeepImage}
+		done, err := dryRun.RemoveImage(r.Context(), one)
 		if errors.Is(err, images.ErrPrecondition) && one.Tag != "" && !r.WantsJSON() {
 			entry.MovedFrom = one.Digest
-			done, err = dryRun.RemoveImage(r.Context(), images.ImageRef{Repository: one.Repository, Tag: one.Tag}, one.keepImage)
+			done, err = dryRun.RemoveImage(r.Context(), images.RemoveImage{Repository: one.Repository, Tag: one.Tag, KeepImage: one.KeepImage})
 		}
 		if err = cmp.Or(err, done.RunningErr); err == nil {
 			entry.Digest = done.Digest
 			entry.Tags = done.Tags
 			entry.Running = done.Running
-			if !one.keepImage {
+			if !one.KeepImage {
 				last[done.Digest] = done
 				d.Until = *done.Until
 			}
@@ -190,11 +196,16 @@ func (h *Handler) deleteImages(r *route.Request) (*route.Page, error) {
 	if err != nil {
 		return nil, err
 	}
+	operator := h.operator(r)
+	operator.Consents = r.IsSet("yes")
+	if err := operator.CheckConsent(r.Context(), list); err != nil {
+		return nil, err
+	}
 	v := &DeleteResult{Repository: repository, Tags: []string{}, Digests: []string{}}
 	status := http.StatusOK
 	var pinned []string // the deleted tags, with short digests that fit into the flash message
 	for i, one := range list {
-		done, err := h.operator(r).RemoveImage(r.Context(), one.ImageRef, one.keepImage)
+		done, err := operator.RemoveImage(r.Context(), one)
 		if errors.Is(err, images.ErrTagUnknown) || errors.Is(err, images.ErrManifestUnknown) {
 			v.Missing = append(v.Missing, cmp.Or(one.Tag, string(one.Digest)))
 			continue

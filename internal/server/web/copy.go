@@ -161,6 +161,7 @@ func (h *Handler) copyImage(r *route.Request, request copier.Request) (_ ops.Cop
 	copied.Immutable = to.Tag != "" && h.opt.Images.Immutable(to.Repository, to.Tag)
 	if request.DryRun {
 		copied.Retention = h.operator(r).TagRetention(r.Context(), to.Repository)
+		copied.Budgets = h.operator(r).Budgets(r.Context(), to.Repository)
 	}
 	if warning, _ := h.warnOfHost(r, to.Repository); warning != "" {
 		copied.Notes = append(copied.Notes, warning)

@@ -33,15 +33,16 @@ type copySuggestion struct{ Repository, Purpose string }
 
 // copyEffects are the consequences of a batch that the viewer must confirm.
 type copyEffects struct {
-	Publishes bool
-	Moves     []copyMove
-	Freezes   []string // the new tags that will be immutable
-	Immutable []string // the immutable tags that have other images
-	OverQuota string   // why a quota would refuse the batch
-	Host      string   // the result of warnOfHost
-	PullRules string   // names the enforced rules, which alone need no confirmation
-	Retention string   // names the retention rules that delete tags, which alone need none either
-	Displaces bool     // under those rules, several copies would rank above the destination's own tags
+	Publishes   bool
+	Moves       []copyMove
+	Freezes     []string // the new tags that will be immutable
+	Immutable   []string // the immutable tags that have other images
+	OverQuota   string   // why a quota would refuse the batch
+	Host        string   // the result of warnOfHost
+	PullRules   string   // names the enforced rules, which alone need no confirmation
+	Retention   string   // names the retention rules that delete tags, which alone need none either
+	Displaces   bool     // under those rules, several copies would rank above the destination's own tags
+	FillsBudget bool     // they may displace images in all repositories of a budget
 }
 
 // copyMove is a tag of the destination that gets another image.
@@ -210,6 +211,12 @@ func (h *Handler) findTagEffects(r *route.Request, b *copyBatch) error {
 // findRetentionEffects notes whether the batch could make retention delete tags of the destination.
 // A single image is a promotion, which is meant to be the newest release.
 func (h *Handler) findRetentionEffects(r *route.Request, b *copyBatch) error {
+	if budgets := h.operator(r).Budgets(r.Context(), b.To.Repository); len(budgets) > 0 && len(b.Images) > 1 {
+		b.Effects.Retention = ops.DescribeRetention(budgets)
+		b.Effects.Displaces = true
+		b.Effects.FillsBudget = true
+		return nil
+	}
 	rules := h.operator(r).TagRetention(r.Context(), b.To.Repository)
 	if len(rules) == 0 {
 		return nil

@@ -16,8 +16,9 @@ type DeleteRequest struct {
 	// Tags to delete with their images, unless another tag or an index needs the image. TAG@DIGEST
 	// requires the tag to have that digest.
 	Tag    []string `json:"tag"`
-	Untag  []string `json:"untag"`  // tags to delete without their images, as TAG or TAG@DIGEST
-	Digest []string `json:"digest"` // images to delete with all their tags
+	Untag  []string `json:"untag"`         // tags to delete without their images, as TAG or TAG@DIGEST
+	Digest []string `json:"digest"`        // images to delete with all their tags
+	Yes    bool     `json:"yes,omitempty"` // also delete running images
 }
 
 // UndeleteRequest restores tags and images, or moves a tag back.

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -230,6 +231,7 @@ func (h *Handler) sortReferences(r *route.Request, request ops.RunningReport, re
 		own[withoutPort(host)] = true
 	}
 	seen := make(map[workload.Reference]bool)
+	var foreign []workload.Reference
 	for _, text := range texts {
 		reference, err := workload.ParseReference(text)
 		if err != nil {
@@ -239,29 +241,58 @@ func (h *Handler) sortReferences(r *route.Request, request ops.RunningReport, re
 			continue
 		}
 		seen[reference] = true
-		list := &pushed
-		upstream, repository := reference.Host, ""
-		if own[withoutPort(reference.Host)] {
-			upstream, repository = "", reference.Path
+		isOwn := own[withoutPort(reference.Host)]
+		image, isMirrored := h.imageOf(r.Context(), reference, isOwn)
+		switch {
+		case images.CheckRepository(image.Repository) != nil:
+			foreign = append(foreign, reference)
+		case !r.Viewer.MayReport(image.Repository):
+			receipt.Denied = append(receipt.Denied, image.String())
+		case isMirrored:
+			mirrored = append(mirrored, image)
+		default:
+			pushed = append(pushed, image)
 		}
-		if opt.Mirrored != nil {
-			if cached := opt.Mirrored(r.Context(), upstream, reference.Path); cached != "" {
-				repository, list = cached, &mirrored
+	}
+	// Another host may be a further name of this registry, or a cache of it. A digest proves that.
+	for _, reference := range foreign {
+		image, isMirrored := h.imageOf(r.Context(), reference, true)
+		isHere := false
+		if r.Viewer.MayReport(image.Repository) {
+			if isHere, err = running.HasDigest(r.Context(), opt.Store, image); err != nil {
+				return nil, nil, err
 			}
 		}
-		switch image := (running.Image{Repository: repository, Reference: reference.Version}); {
-		case images.CheckRepository(repository) != nil:
+		switch {
+		case !isHere:
 			receipt.Others++
 			receipt.OtherHosts = append(receipt.OtherHosts, reference.Host)
-		case r.Viewer.MayReport(repository):
-			*list = append(*list, image)
+		case isMirrored:
+			mirrored = append(mirrored, image)
 		default:
-			receipt.Denied = append(receipt.Denied, image.String())
+			pushed = append(pushed, image)
 		}
 	}
 	slices.Sort(receipt.OtherHosts)
 	receipt.OtherHosts = slices.Compact(receipt.OtherHosts)
 	return pushed, mirrored, nil
+}
+
+// imageOf returns the image that a reference names in this registry. isOwn says whether its host is
+// this registry's. The repository is "" for another host, unless the cache mirrors it.
+func (h *Handler) imageOf(ctx context.Context, reference workload.Reference, isOwn bool) (image running.Image, isMirrored bool) {
+	image.Reference = reference.Version
+	upstream := reference.Host
+	if isOwn {
+		upstream = ""
+		image.Repository = reference.Path
+	}
+	if h.opt.Running.Mirrored == nil {
+		return image, false
+	}
+	cached := h.opt.Running.Mirrored(ctx, upstream, reference.Path)
+	image.Repository = cmp.Or(cached, image.Repository)
+	return image, cached != ""
 }
 
 // withoutPort returns a host name in lower case and without its port. Hosts are compared without

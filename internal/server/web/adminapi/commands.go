@@ -245,7 +245,7 @@ func (c *Commands) removeImages(ctx context.Context, r *route.Request, request o
 		}
 		wanted = append(wanted, image)
 	}
-	result, err := c.Operator(r).Remove(ctx, wanted, request.DryRun)
+	result, err := c.Operator(r).Remove(ctx, wanted, imageadmin.RemoveOptions{DryRun: request.DryRun, Yes: request.Yes})
 	for i, image := range result.Images {
 		result.Images[i].Running = r.Viewer.Mask(image.Running)
 	}
@@ -256,7 +256,7 @@ func (c *Commands) removeRepository(ctx context.Context, r *route.Request, reque
 	if err := checkChange(r, imageadmin.ActionDelete, request.Repository); err != nil {
 		return nil, err
 	}
-	result, err := c.Operator(r).RemoveRepository(ctx, request.Repository, request.DryRun, func(int, int) {})
+	result, err := c.Operator(r).RemoveRepository(ctx, request.Repository, imageadmin.RemoveOptions{DryRun: request.DryRun, Yes: request.Yes}, func(int, int) {})
 	result.Running = r.Viewer.Mask(result.Running)
 	return result, err
 }

@@ -79,6 +79,8 @@ func (rt *Router) explain(r *http.Request, err error) *Problem {
 		return NewProblem(http.StatusConflict, err.Error())
 	case errors.Is(err, images.ErrTooLate), errors.Is(err, images.ErrNotDeleted), errors.Is(err, images.ErrPrecondition):
 		return NewProblem(http.StatusConflict, err.Error())
+	case errors.Is(err, images.ErrRunning):
+		return NewProblem(http.StatusConflict, err.Error()+`, so its deletion needs consent; confirm it on the page, or set "yes"`)
 	case kv.IsDamage(err), errors.Is(err, kv.ErrOverlayFull):
 		return NewProblem(http.StatusServiceUnavailable, StorageMessage(err))
 	case r.Context().Err() != nil:
