@@ -28,7 +28,7 @@ var table = [NumRules][NumWays]Cell{
 		Follower:    enforce,
 		Cache:       {EnforceIfPushed, "upstream decides where a cached tag points"},
 		Refusal:     {EnforceIfPushed, "the cache must not serve what upstream has withdrawn"},
-		Eviction:    {Exempt, "it removes only cached images, which the next pull fetches again"},
+		Eviction:    {EnforceIfPushed, "it removes only cached images, which the next pull fetches again"},
 		MirrorBlock: enforce,
 		Retention:   enforce,
 		Collection:  enforce,
