@@ -89,10 +89,13 @@ var removalPaths = []removalPath{
 		remove: func(r *removalTrial) string { return r.Run(0, "mirror block "+r.byDigest()) },
 	},
 	{
-		name: "withdrawn-upstream", mirrored: true, problem: "running-image-unavailable",
+		name: "deleted-upstream", mirrored: true,
 		remove: func(r *removalTrial) string {
 			require.NoError(r.T, imagestest.DeleteManifest(r.T.Context(), r.upstream.Store, "library/app", r.digest, ""))
-			require.Eventually(r.T, func() bool { return r.pullStatus() == http.StatusNotFound }, time.Minute, 100*time.Millisecond)
+			time.Sleep(time.Second) // The next pull then asks upstream.
+			require.Equal(r.T, http.StatusOK, r.pullStatus())
+			status := problemtest.Registry{URL: r.Base, User: "root", Password: clitest.WorldPassword}
+			require.Contains(r.T, status.Await(r.T, "mirror-image-vanished").Cause, r.byTag())
 			return ""
 		},
 	},

@@ -3,8 +3,8 @@ package imageadmin
 import (
 	"context"
 	"errors"
-	"regexp"
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 
