@@ -26,7 +26,7 @@ storage: {elliptics: {embedded: DIR/data}, delete: {enabled: true}}
 auth:
   htpasswd: {realm: test, path: DIR/htpasswd}
   accounts: {groups: [developers, testers]}
-  oidc: [{name: company, issuer: "${upstream.url}/", audience: registry, signin: true}]
+  oidc: [{name: company, issuer: "${upstream.url}/", audience: registry, signin: true, users: true}]
 mirror: {registries: [{name: docker.io, url: "${upstream.url}", check: 0s, delay: 3d}]}
 signatures: [{name: release, file: DIR/cosign.pub}]
 policy:
@@ -215,8 +215,8 @@ for (const [name, options] of Object.entries(/** @type {const} */ ({
       ["people", `Reset password of ${user}`, "Reset password", `Invitation for ${user}`],
       ["people", `Remove ${user}`, "Remove account", `Removed the account ${user}`],
       ["people", `Remove company:${user}`, "Remove user", `Removed company:${user}`],
-      [`team/${user}/members`, "Remove alice", "Remove member", "Removed alice"],
       [`team/${user}/robots`, "Revoke nightly", "Revoke token", "This robot needs a token"],
+      [`team/${user}/members`, "Remove alice", "Remove member", "Removed alice"],
       [`team/${user}/robots`, `Remove robot:ci@${user}`, "Remove robot", "The team has no robots"],
       [`team/${user}/retention`, "Remove all rules", "Remove all rules", "Removed all retention rules"],
       [`team/${user}/members`, "Remove this team", "Remove team", `Removed the team ${user}`],

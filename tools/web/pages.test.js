@@ -127,7 +127,7 @@ test("the pages to sign in are accessible, and lead with single sign-on", async 
   const other = await start(`version: 0.1
 http: {host: "http://127.0.0.1:PORT"}
 storage: {elliptics: {embedded: DIR/data}}
-auth: {oidc: [{name: company, issuer: "http://127.0.0.1:9/", audience: registry, signin: true}]}
+auth: {oidc: [{name: company, issuer: "http://127.0.0.1:9/", audience: registry, signin: true, users: true}]}
 policy: {access: [{name: all, repositories: ["**"], pull: [users]}]}
 `);
   t.after(() => other.stop());
