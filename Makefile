@@ -134,6 +134,7 @@ soak-race: ## run all tests of SOAK_PACKAGES with the race detector, and the Ell
 soak-models: ## run the models and the simulations with their planted bugs, and with SOAK_PERCENT of many seeds
 	$(TEST) -timeout 4h ./driver -run Suite -big
 	$(TEST) -timeout 4h ./driver -run 'TestDistributionModel|TestAnswersEqual|PlantedBugs' -seeds=$(call seeds,1000) -planted
+	$(TEST) -timeout 4h ./driver -run TestCollectionModel -seeds=$(call seeds,20000)
 	$(TEST) -timeout 4h ./internal/images -run 'TestModel$$' -seeds=$(call seeds,20000)
 	$(TEST) -timeout 4h ./internal/images -run TestModelUndeletes -seeds=$(call seeds,5000)
 	$(TEST) -timeout 4h ./cmd/elliptics-registry -run TestModelOfPurges -seeds=$(call seeds,500)

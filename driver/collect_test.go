@@ -2,7 +2,6 @@ package driver_test
 
 import (
 	"context"
-	"net/http"
 	"testing"
 	"time"
 
@@ -97,50 +96,4 @@ func TestMarkAndSweep(t *testing.T) {
 	require.False(t, exists(reader, garbage))
 	require.True(t, exists(reader, layer))
 	require.True(t, exists(reader, config))
-}
-
-// A push renews the timestamps of the existing files that it finds, so that a garbage collection
-// with a grace period can run concurrently. Other reads do not change the timestamps.
-func TestPushRenewsFiles(t *testing.T) {
-	longtest.Skip(t)
-	t.Parallel()
-	c := ellipticstest.Start(t, 1, 2, 3)
-	later := time.Now().Add(driver.RenewAfter + time.Hour)
-	soon := func() time.Time { return later }
-	push := made(t, c, driver.Options{})
-	for name, look := range map[string]struct {
-		mode    driver.Mode
-		method  string
-		renewed bool
-	}{
-		"a push":                 {driver.Serve, http.MethodPut, true},
-		"a pull":                 {driver.Serve, http.MethodGet, false},
-		"a tool":                 {driver.Inspect, "", false},
-		"a collection":           {driver.Collect, "", false},
-		"a program of its own":   {driver.Serve, "", true},
-		"a deletion by a client": {driver.Serve, http.MethodDelete, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			ctx := context.Background()
-			d := distpath.Digest{Algorithm: "sha256", Hex: digest.FromString(name).Encoded()}
-			for what, p := range map[string]string{
-				"a blob": at(digest.FromString(name)), "the link of a layer": distpath.LayerLink("r", d), "the link of a manifest": distpath.ManifestLink("r", d),
-			} {
-				require.NoError(t, push.PutContent(ctx, p, []byte(name)), what)
-				_, err := made(t, c, driver.Options{Mode: look.mode, Now: soon}).Stat(request{ctx, look.method}, p)
-				require.NoError(t, err, what)
-
-				collector := made(t, c, driver.Options{Mode: driver.Collect, Now: soon})
-				cutoff := later.Add(-driver.RenewAfter)
-				written, err := collector.Written(ctx, p)
-				require.NoError(t, err, what)
-				require.Equal(t, look.renewed, written.After(cutoff), "%s: %v", what, written)
-				gone, err := collector.DeleteOlder(ctx, p, cutoff)
-				require.NoError(t, err, what)
-				require.Equal(t, !look.renewed, gone, what)
-				_, err = collector.Stat(ctx, p)
-				require.Equal(t, look.renewed, err == nil, what)
-			}
-		})
-	}
 }

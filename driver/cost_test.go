@@ -39,7 +39,7 @@ func TestRequestsOfASmallPush(t *testing.T) {
 			s.pushSmall("second", 3)
 		})
 		t.Log("requests:", s.groups.Calls-before)
-		require.LessOrEqual(t, s.groups.Calls-before, 190)
+		require.LessOrEqual(t, s.groups.Calls-before, 212)
 	})
 }
 

@@ -25,9 +25,12 @@
 // A program that needs another mode, or already has a client, calls [New]. It can pass that driver
 // to Distribution with [Driver.AsParameters], and must then choose Collect for a collection itself.
 //
-// Distribution's collection must not run while a registry accepts writes. [RenewAfter],
-// [Driver.Written], and [Driver.DeleteOlder] are for programs that build a collector without that
-// limit. This module has none for Distribution's layout.
+// # Collection beside pushes
+//
+// Distribution's collection must not run while a registry accepts writes, but
+// "elliptics-registry garbage-collect" can. It marks unused files, and a later run deletes them.
+// In every mode, the driver takes the marks off an image before and after it writes a link to it,
+// and fails the write if a part of the image is gone.
 //
 // # Uploads
 //

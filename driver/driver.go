@@ -122,6 +122,8 @@ type fileDriver struct {
 	stop      func() bool
 	uploads   uploadCache
 	readBacks requestMap[*readBack]
+	// foundManifests has the links of the manifests that each PUT request has looked up.
+	foundManifests requestMap[struct{}]
 
 	stopCatchingUp func()
 	stopMetrics    func() // nil without metrics

@@ -7,7 +7,7 @@ import (
 	storagedriver "github.com/distribution/distribution/v3/registry/storage/driver"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
-	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distgc"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
@@ -57,18 +57,5 @@ func (d *fileDriver) damaged(p string) error {
 	if d.mode != Collect {
 		return driverfs.ErrQuarantined
 	}
-	return fmt.Errorf("%s is damaged; %s", p, remedyFor(p))
-}
-
-func remedyFor(p string) string {
-	if _, isDerived := distpath.LinkDigest(p); isDerived {
-		return `run "elliptics-registry fsck --repair"`
-	}
-	switch distpath.Parse(p).Kind {
-	case distpath.Tag:
-		return "push the tag again, or delete it"
-	case distpath.Blob:
-		return "push its image again, or delete the layer or manifest with this digest from its repositories"
-	}
-	return "push it again, or delete it"
+	return distgc.Damaged(p)
 }

@@ -68,7 +68,7 @@ func (d *fileDriver) GetContent(ctx context.Context, p string) ([]byte, error) {
 	if err != nil {
 		return nil, distributionError(p, err)
 	}
-	if err := d.renewFound(ctx, p, f.Info()); err != nil {
+	if err := d.keepFound(ctx, p, f.Info()); err != nil {
 		return nil, distributionError(p, err)
 	}
 	b, err := f.Content(ctx)
@@ -92,7 +92,7 @@ func (d *fileDriver) PutContent(request context.Context, p string, content []byt
 		}
 		return distributionError(p, d.putUploadFile(ctx, p, u, content))
 	}
-	return distributionError(p, d.fs.Put(ctx, p, content))
+	return distributionError(p, d.putFile(ctx, p, content))
 }
 
 func (d *fileDriver) Reader(ctx context.Context, p string, offset int64) (io.ReadCloser, error) {
@@ -158,7 +158,7 @@ func (d *fileDriver) Stat(ctx context.Context, p string) (storagedriver.FileInfo
 			err = d.damaged(p)
 		}
 		if err == nil && !info.Dir {
-			err = d.renewFound(ctx, p, info)
+			err = d.keepFound(ctx, p, info)
 		}
 		fi = fileInfo{path: p, dir: info.Dir, size: info.Size, mtime: info.Mtime.Time()}
 	}

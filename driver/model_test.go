@@ -191,12 +191,12 @@ func (m *model) keys() []string {
 	return keys
 }
 
-// TestDistributionModel plays random operations with crashes, damage, and outages.
+// TestDistributionModel plays random operations with crashes, damage, and outages. Every other seed
+// has the cache of descriptors, which Distribution's image turns on.
 func TestDistributionModel(t *testing.T) {
 	longtest.Skip(t)
-	h := newHost(t)
 	seedtest.Run(t, "seed ", 1, 8, func(t *testing.T, seed uint64) {
-		onGroups(t, h, func(m *model) {
+		onGroups(t, newHostWith(t, hostOptions{cache: seed%2 == 0}), func(m *model) {
 			r := rand.New(rand.NewPCG(seed, 0))
 			for range 3 {
 				m.do(randomPush(r), crash{})

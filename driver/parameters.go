@@ -77,12 +77,12 @@ type Mode int
 
 const (
 	// Serve is for registries. It treats a damaged file as missing, so that a push can replace it,
-	// and renews the blobs and links that a push relies on; see RenewAfter.
+	// and protects the blobs and links that a push finds from running collections.
 	Serve Mode = iota
-	// Collect is for garbage collection: every operation needs all groups, a damaged file or
-	// listing is an error instead of a missing or shorter one, and nothing is renewed.
+	// Collect is for Distribution's garbage collection: every operation needs all groups, and a
+	// damaged file or listing is an error instead of a missing or shorter one.
 	Collect
-	// Inspect is for tools that read all files. It renews nothing.
+	// Inspect is for tools that read all files. Its reads protect nothing from collections.
 	Inspect
 )
 

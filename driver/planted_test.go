@@ -15,6 +15,8 @@ import (
 func TestPlantedBugsAreFound(t *testing.T) {
 	const (
 		files  = "../internal/distribution/driverfs/"
+		gc     = "../internal/distribution/distgc/"
+		races  = "TestCollectionModel"
 		model  = "TestDistributionModel"
 		crash  = "TestCollectionAfterEveryCrash"
 		damage = "TestCollectionWithEveryKindOfDamage"
@@ -25,8 +27,8 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		{"a collection needs only a majority", "driver.go", "AllGroups:    opt.Mode == Collect", "OLD && !BUG", model, "has ignored a group"},
 		{"a damaged record is missing", "errors.go", "d.mode != Collect", "OLD || BUG", damage, "is lost"},
 		{"a damaged listing is complete", "files.go", "list = d.fs.ListAll", "if !BUG { OLD }", damage, "is lost"},
-		{"a collection renews", "renew.go", "d.mode != Serve", "(OLD && !BUG)", model, "a dry run has written"},
-		{"a collection condemns nothing", "renew.go", "d.mode != Collect", "OLD || BUG", "TestPushAfterEveryCrashOfACollection", "is lost"},
+		{"a collection keeps", "keep.go", "d.mode != Serve", "(OLD && !BUG)", "TestPullsAndDistributionsCollectorKeepNothing", "has kept garbage"},
+		{"a collection condemns nothing", "keep.go", "d.mode != Collect", "OLD || BUG", "TestPushAfterEveryCrashOfACollection", "is lost"},
 		{"scrub removes the mark of damage", "../internal/store/check/sync_log.go", "if !repairable", "OLD && !BUG", damage, "is lost"},
 		{"a rebuild restores no names", files + "check_listings.go", "j.restored.Apply(e)", "if !BUG { OLD }", damage, "is lost"},
 		{"a damaged link stays", files + "check_dir.go", "c.opt.Derive == nil", "OLD || BUG", damage, "has failed"},
@@ -37,6 +39,26 @@ func TestPlantedBugsAreFound(t *testing.T) {
 			"TestAnswersEqualThoseOfFilesystem", "Not equal",
 		},
 		{"a verified copy is refused", "../internal/distribution/distpath/upload.go", "!uuidPattern.MatchString(id)", "OLD || BUG", "TestVerifiedCopy", "invalid path"},
+
+		{"a referrer is not a root", gc + "survey.go", "s.hasSubject(f))", "(s.hasSubject(f) && !BUG))", races, "is lost"},
+		{"a survey ignores aliases", gc + "survey.go", "s.use(repository, f.target)", "if !BUG { OLD }", races, "is lost"},
+		{"a survey ignores damage", gc + "survey.go", "if isLink && info.Quarantined", "OLD && !BUG", "TestOnlineCollectionWithEveryKindOfDamage", "is lost"},
+		{"a new mark is ripe", gc + "collect.go", "now.Sub(f.marked) >= c.Grace", "OLD || BUG", races, "despite the grace"},
+		{"a ripe path is not a root", gc + "collect.go", "versions[f.path] != f.version", "OLD && (!BUG || versions[f.path] == 0)", races, "is lost"},
+		{"there is one survey", gc + "collect.go", "if !second.isUsed(f)", "OLD || BUG", races, "is lost"},
+		{"any version is swept", gc + "collect.go", "found.Info().Version == f.version", "(OLD || BUG)", races, "is lost"},
+		{"a mark in use stays", gc + "collect.go", "if !f.marked.IsZero()", "OLD && !BUG", "TestRunWithAWrongFlagChangesNothing", "Not equal"},
+		{"a sweep takes a new timestamp", files + "mark.go", "ts := rec.Timestamp.After()", "OLD; if BUG { ts = fs.clock.Next() }", races, "is lost|was refused"},
+		{"keeping wins over a sweep", files + "mark.go", "return fs.groups.Revive(", "if BUG { return fs.groups.WriteRecord(ctx, &kept) }; OLD", races, "is lost|has stayed"},
+		{"keeping wins over a deletion", files + "mark.go", "if isCondemned(base) {", "if BUG { kept.Timestamp = ts }; OLD", races, "was undone"},
+		{"platforms are not kept", gc + "keep.go", "range m.children {", "OLD if BUG { break };", races, "is lost"},
+		{"every platform is optional", "keep.go", "return !isRequired", "OLD || BUG", races, "is lost"},
+		{"no check before a revision", "keep.go", "checksAfter = !pushesTag", "OLD; if BUG { err = nil }", "TestCacheHidesNoDamage", "has moved its tag"},
+		{"no check after the last link", "keep.go", "if !checksAfter", "OLD || BUG", races, "is lost"},
+		{"a refused revision stays unmarked", gc + "keep.go", "if !errors.Is(refusal, ErrIncomplete)", "OLD || BUG", races, "second attempt"},
+		{"a dangling link stays unmarked", gc + "keep.go", "if link != nil && !link.Info().NeedsKeeping()", "OLD && !BUG", "TestCacheHidesNoDamage", "second attempt"},
+		{"no check of a mount", "keep.go", "if !hasKeptBlob", "OLD && !BUG", "TestCacheHidesNoDamage", "was mounted"},
+		{"a HEAD keeps nothing", "keep.go", "if !info.NeedsKeeping()", "if (BUG && verb == http.MethodHead) || !info.NeedsKeeping()", races, "despite the grace"},
 	}
 	sources := plantedtest.Sources{}
 	for _, bug := range bugs {
@@ -49,7 +71,11 @@ func TestPlantedBugsAreFound(t *testing.T) {
 	program := sources.Build(t)
 	for _, bug := range bugs {
 		t.Run(bug.name, func(t *testing.T) {
-			require.Regexp(t, bug.symptom, program.Run(t, bug.name, "-test.run=^"+bug.test+"$", "-seeds=50"))
+			seeds := "-seeds=50"
+			if bug.test == races {
+				seeds = "-seeds=20000"
+			}
+			require.Regexp(t, bug.symptom, program.Run(t, bug.name, "-test.run=^"+bug.test+"$", seeds))
 		})
 	}
 }

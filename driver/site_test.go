@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -39,8 +40,25 @@ import (
 // restart, and is much cheaper than a new application.
 type host struct {
 	storagedriver.StorageDriver
-	mode driver.Mode // what the factory selects for the application
-	app  http.Handler
+	options hostOptions
+	mode    driver.Mode // what the factory selects for the application
+	app     http.Handler
+}
+
+type hostOptions struct {
+	cache      bool // the inmemory cache of descriptors, which outlives the drivers, like Redis
+	middleware bool // The driver's optional methods are hidden.
+	sparse     bool // An index may lack platforms.
+}
+
+// seekingHost passes on the optional method that host hides.
+type seekingHost struct{ *host }
+
+func (h seekingHost) ReadSeeker(ctx context.Context, p string) (io.ReadSeekCloser, error) {
+	type seekingDriver interface {
+		ReadSeeker(context.Context, string) (io.ReadSeekCloser, error)
+	}
+	return h.StorageDriver.(seekingDriver).ReadSeeker(ctx, p)
 }
 
 type hostFactory struct{}
@@ -48,17 +66,22 @@ type hostFactory struct{}
 func (hostFactory) Create(ctx context.Context, parameters map[string]any) (storagedriver.StorageDriver, error) {
 	h := parameters["host"].(*host)
 	h.mode = driver.ModeFor(ctx)
-	return h, nil
+	if h.options.middleware {
+		return h, nil
+	}
+	return seekingHost{h}, nil
 }
 
 func init() { factory.Register("host", hostFactory{}) }
 
 // newHost must be called outside a synctest bubble, because the application leaks a goroutine.
-func newHost(t *testing.T) *host {
+func newHost(t *testing.T) *host { return newHostWith(t, hostOptions{}) }
+
+func newHostWith(t *testing.T, options hostOptions) *host {
 	level := logrus.GetLevel()
 	logrus.SetLevel(logrus.PanicLevel)
 	t.Cleanup(func() { logrus.SetLevel(level) })
-	h := &host{}
+	h := &host{options: options}
 	config := &configuration.Configuration{
 		Storage: configuration.Storage{
 			"host":        {"host": h},
@@ -68,6 +91,13 @@ func newHost(t *testing.T) *host {
 		Catalog: configuration.Catalog{MaxEntries: 1000},
 		Tags:    configuration.Tags{MaxTags: 1000},
 	}
+	if options.cache {
+		config.Storage["cache"] = configuration.Parameters{"blobdescriptor": "inmemory"}
+	}
+	if options.sparse {
+		config.Validation.Manifests.Indexes.Platforms = "none"
+	}
+	config.Validation.Manifests.URLs.Allow = []string{`^https://layers\.invalid/`}
 	config.HTTP.Secret = "s3cr3t"
 	h.app = handlers.NewApp(context.Background(), config)
 	return h
@@ -82,7 +112,8 @@ type crash struct {
 // process is one process's view of simulated groups.
 type process struct {
 	*kvtest.Mem
-	crash crash
+	crash       crash
+	unreachable uint32 // a group, or 0
 
 	mu      sync.Mutex
 	writes  map[uint32]int
@@ -103,7 +134,17 @@ func (p *process) mayWrite(group uint32) bool {
 	return n == p.crash.before && group == p.crash.stored
 }
 
+func (p *process) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
+	if group == p.unreachable {
+		return kv.Value{}, kvtest.ErrDown
+	}
+	return p.Mem.Read(ctx, group, key, offset, size)
+}
+
 func (p *process) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
+	if group == p.unreachable {
+		return kvtest.ErrDown
+	}
 	if !p.mayWrite(group) {
 		return errCrashed
 	}
@@ -256,6 +297,7 @@ type document struct {
 	Config        *v1.Descriptor  `json:"config,omitempty"`
 	Layers        []v1.Descriptor `json:"layers,omitempty"`
 	Manifests     []v1.Descriptor `json:"manifests,omitempty"`
+	Subject       *v1.Descriptor  `json:"subject,omitempty"`
 }
 
 func (s *site) pushManifest(r ref, content []byte) bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -38,7 +39,7 @@ func (s *Records) reap(ctx context.Context, e format.TrashEntry, r *Reaped) erro
 // have referenced the content, has changed recently. A reader may then still be using the extents,
 // or they may be moving to another record.
 func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reaped) error {
-	needed, o, err := s.Needed(ctx, e.Content.ID, e.Paths)
+	needed, o, tombstones, err := s.readOwnerRecords(ctx, e.Content.ID, e.Paths)
 	if kv.IsDamage(err) {
 		// Without the owner log, it is unknown which other records reference the content, so keep
 		// the content. If the content is garbage, the "fsck" command finds it once the log is
@@ -73,6 +74,14 @@ func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reape
 	if err := s.groups.CheckHealthy(ctx); err != nil {
 		return err
 	}
+	isFinal, err := s.areFinal(ctx, tombstones)
+	if err != nil {
+		return err
+	}
+	if !isFinal {
+		r.Kept++
+		return s.AddTrash(ctx, again)
+	}
 	if err := s.removeContent(ctx, lost); err != nil {
 		return err
 	}
@@ -88,6 +97,21 @@ func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reape
 	return nil
 }
 
+// areFinal reports whether every group has the tombstones of the storage driver's files, whose
+// names are absolute paths. Until then, a stalled Revive can win in a group that a read repair has
+// missed, and bring a file back without its content.
+func (s *Records) areFinal(ctx context.Context, tombstones []*format.Record) (bool, error) {
+	for _, rec := range tombstones {
+		if len(s.groups.IDs) == 1 || !path.IsAbs(rec.Name) {
+			continue
+		}
+		if isEverywhere, err := s.Unanimous(ctx, rec); !isEverywhere {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
 // Needed returns the IDs of the content and of its extents, as far as records still reference them.
 // It checks the records at the given paths, and then the records in the content's owner log (see
 // format.Owners). It also returns that log, with Timestamp set to the latest change to the log or
@@ -101,11 +125,20 @@ func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reape
 // Needed queries all groups, because a failed write may have left a version of a record in a single
 // group. A later read could return that version, so its content must stay.
 func (s *Records) Needed(ctx context.Context, id format.ContentID, paths []string) (needed map[format.ContentID]bool, o format.Owners, err error) {
+	needed, o, _, err = s.readOwnerRecords(ctx, id, paths)
+	return needed, o, err
+}
+
+// readOwnerRecords implements Needed, and also returns the tombstones that it has read.
+func (s *Records) readOwnerRecords(
+	ctx context.Context, id format.ContentID, paths []string,
+) (needed map[format.ContentID]bool, o format.Owners, tombstones []*format.Record, err error) {
 	if o, err = s.ReadOwners(ctx, id); err != nil {
-		return nil, o, err
+		return nil, o, nil, err
 	}
 	for range maxAttempts {
 		needed = make(map[format.ContentID]bool)
+		tombstones = nil
 		var changed format.Timestamp
 		order := slices.Clone(paths)
 		for _, p := range o.Paths {
@@ -116,33 +149,35 @@ func (s *Records) Needed(ctx context.Context, id format.ContentID, paths []strin
 		for _, p := range order {
 			rec, err := s.groups.ReadRecordEverywhere(ctx, p)
 			if err != nil {
-				return nil, o, fmt.Errorf("%s: %w", p, err)
+				return nil, o, nil, fmt.Errorf("%s: %w", p, err)
 			}
 			if rec == nil {
 				continue
 			}
 			if rec.Unknown() {
-				return nil, o, fmt.Errorf("%w: the record of %s is unreadable in every group", format.ErrDamaged, p)
+				return nil, o, nil, fmt.Errorf("%w: the record of %s is unreadable in every group", format.ErrDamaged, p)
 			}
 			changed = max(changed, rec.Changed())
-			if rec.Exists() {
-				needed[rec.Content.ID] = true
-				for _, x := range rec.Content.Extents {
-					needed[x.ID] = true
-				}
+			if !rec.Exists() {
+				tombstones = append(tombstones, rec)
+				continue
+			}
+			needed[rec.Content.ID] = true
+			for _, x := range rec.Content.Extents {
+				needed[x.ID] = true
 			}
 		}
 		again, err := s.ReadOwners(ctx, id)
 		if err != nil {
-			return nil, o, err
+			return nil, o, nil, err
 		}
 		if again.Timestamp == o.Timestamp && len(again.Paths) == len(o.Paths) {
 			o.Timestamp = max(o.Timestamp, changed)
-			return needed, o, nil
+			return needed, o, tombstones, nil
 		}
 		o = again
 	}
-	return nil, o, quorum.ErrConcurrent
+	return nil, o, nil, quorum.ErrConcurrent
 }
 
 // removeTombstone removes the tombstone of a deleted path. It first writes the tombstone over every

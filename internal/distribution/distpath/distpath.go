@@ -25,6 +25,9 @@ const (
 	Link      = "link"       // the file that holds a digest
 	Data      = "data"       // the file that holds the content of a blob or an upload
 
+	// CurrentLink is the path of a tag's link within the tag's directory.
+	CurrentLink = current + "/" + Link
+
 	revisions = "revisions"
 	tags      = "tags"
 	current   = "current"

@@ -41,8 +41,8 @@
 //
 // An update of the current version instead takes the timestamp directly after that version's
 // (format.Timestamp.Next). It therefore cannot override a concurrent deletion or Put, even if it
-// arrives late or reaches only a minority. Renew is such an update. So is each further write of an
-// upload, which adds no journal entry either.
+// arrives late or reaches only a minority. A mark, File.Keep, and each further write of an upload
+// are such updates, and add no journal entry.
 //
 // # Deleting a directory while files are created in it
 //
@@ -63,7 +63,7 @@
 // emptying the trash reads the record of every path in the owner log.
 //
 // The source's tombstone wins over the moved version and over one concurrent update of it, such as
-// a Renew. It loses to any later version.
+// File.Keep. It loses to any later version.
 //
 // # Tests
 //

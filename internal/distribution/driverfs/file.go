@@ -32,7 +32,11 @@ func (fs *FS) Open(ctx context.Context, p string) (*File, error) {
 // Lookup is like Open, but also returns a file whose content cannot be read; see Info.
 func (fs *FS) Lookup(ctx context.Context, p string) (*File, error) {
 	rec, err := fs.groups.ReadRecord(ctx, p)
-	if err == nil && !rec.Exists() {
+	switch {
+	case err != nil:
+	case isSwept(rec):
+		err = ErrSwept
+	case !rec.Exists():
 		err = ErrNotExist
 	}
 	if err != nil {

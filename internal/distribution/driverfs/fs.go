@@ -4,6 +4,7 @@ import (
 	"context"
 	"path"
 	"sync"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -44,15 +45,15 @@ type Info struct {
 	Condemned   bool // a deletion has begun; see FS.Condemn
 	Size        int64
 	Mtime       format.Timestamp // the modification time of a file; zero for a directory
-	// Written is the time of the file's last write or Renew: the later of Mtime and the record's
-	// timestamp. DeleteOlder decides by this time.
-	Written format.Timestamp
+	// Marked is when a collector has marked this version as garbage, or zero; see File.Mark.
+	Marked  time.Time
+	Version format.Timestamp // differs after every write; zero if the record is unreadable
 }
 
 func infoOf(r *format.Record) Info {
 	return Info{
 		Path: r.Name, Open: r.State == format.StateOpen, Quarantined: r.State == format.StateQuarantined, Condemned: isCondemned(r),
-		Size: r.Size(), Mtime: r.Mtime, Written: r.Changed(),
+		Size: r.Size(), Mtime: Modified(r), Marked: markOf(r), Version: r.Timestamp,
 	}
 }
 

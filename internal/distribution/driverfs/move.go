@@ -59,7 +59,7 @@ func (fs *FS) MoveIf(ctx context.Context, from, to string, check func(*File) err
 		if err := fs.writeListed(ctx, dst); err != nil {
 			return err
 		}
-		// The source's tombstone must also win over a concurrent Renew or similar update, which
+		// The source's tombstone must also win over a concurrent Keep or similar update, which
 		// would bring the source back without a directory entry. Such an update uses the timestamp
 		// src.Timestamp.Next(), so choose one just after it. A newly written file still wins over
 		// the tombstone.

@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -120,7 +121,7 @@ func (t *tree) read(ctx context.Context, name string) (*repository, error) {
 func (r *repository) found(rec *format.Record, register func()) {
 	var h maphash.Hash
 	h.SetSeed(seed)
-	_, _ = h.WriteString(rec.Name + "\x00" + strconv.FormatUint(uint64(rec.Mtime), 10) + "\x00" + strconv.FormatInt(rec.Size(), 10) + "\x00")
+	_, _ = h.WriteString(rec.Name + "\x00" + strconv.FormatUint(uint64(driverfs.Modified(rec)), 10) + "\x00" + strconv.FormatInt(rec.Size(), 10) + "\x00")
 	_, _ = h.Write(rec.Inline)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -149,7 +150,7 @@ func (t *tree) links(ctx context.Context, r *repository, dir string, found func(
 			if rec == nil {
 				return nil
 			}
-			l := link{digest.Digest(algorithm + ":" + hex), digestIn(rec), rec.Mtime}
+			l := link{digest.Digest(algorithm + ":" + hex), digestIn(rec), driverfs.Modified(rec)}
 			if l.target == "" {
 				// The link file is corrupted, so use the digest in the file's path. An intact link
 				// nearly always contains that same digest.

@@ -61,7 +61,7 @@ func TestDeleteOlderKeepsNewerFiles(t *testing.T) {
 		require.NoError(t, fs.Renew(ctx, "/renewed/1"))
 		after, err := fs.Stat(ctx, "/renewed/1")
 		require.NoError(t, err)
-		if before.Mtime >= after.Mtime || before.Written >= after.Written {
+		if before.Mtime >= after.Mtime || before.Version >= after.Version {
 			t.Errorf("renewed: %+v, before: %+v", after, before)
 		}
 		if err := fs.Renew(ctx, "/old/1"); !errors.Is(err, ErrNotExist) {

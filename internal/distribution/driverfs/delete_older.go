@@ -8,52 +8,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Renew updates the modification time of a finished file, so that DeleteOlder keeps the file.
-//
-// A concurrent write wins over Renew, because Renew advances the record's timestamp by only the
-// smallest step. A concurrent DeleteOlder loses, so Renew may restore a file that was just deleted.
-func (fs *FS) Renew(ctx context.Context, p string) error {
-	ctx, cancel := fs.store.Detach(ctx)
-	defer cancel()
-	return fs.store.Retry(ctx, "renew", p, func(ts format.Timestamp) error {
-		rec, err := fs.groups.ReadRecord(ctx, p)
-		if err != nil {
-			return err
-		}
-		if !rec.Exists() {
-			return ErrNotExist
-		}
-		if err := readable(rec); err != nil {
-			return err
-		}
-		if err := fs.precede(rec.Changed(), ts, p); err != nil {
-			return err
-		}
-		if isCondemned(rec) {
-			rec.Timestamp, rec.Mtime = ts, ts
-			return fs.writeListed(ctx, rec)
-		}
-		rec.Timestamp, rec.Mtime = rec.Timestamp.Next(), ts
-		if err := fs.relist(ctx, rec, 0); err != nil {
-			return err
-		}
-		d := fs.dir(path.Dir(p))
-		if err := d.Refresh(ctx); err != nil {
-			return err
-		}
-		if !d.isLinked() {
-			if err := fs.linkDir(ctx, d.path); err != nil {
-				return err
-			}
-		}
-		return fs.groups.WriteRecord(ctx, rec)
-	})
-}
-
 // Condemn announces the deletion of a finished file, which stays readable. An interrupted deletion
 // can leave its tombstone in a minority of the groups, from where it takes effect at any later
-// time. The announcement tells a reader of the other groups so, and makes Renew write a version
-// that wins over that tombstone.
+// time. The announcement tells a reader of the other groups so, and makes File.Keep write a
+// version that wins over that tombstone.
 func (fs *FS) Condemn(ctx context.Context, p string) error {
 	rec, err := fs.groups.ReadRecord(ctx, p)
 	if err != nil {
@@ -76,8 +34,8 @@ const condemnedMtime = 1
 func isCondemned(rec *format.Record) bool { return rec.Mtime == condemnedMtime }
 
 // DeleteOlder deletes the file p, or each file below the directory p, unless the file was written
-// or renewed at or after ts. It returns true if nothing remains. Even then, a concurrent Renew may
-// bring a file back.
+// at or after ts. It returns true if nothing remains. It must not delete a marked file, which a
+// concurrent File.Keep would bring back unlisted.
 func (fs *FS) DeleteOlder(ctx context.Context, p string, ts format.Timestamp) (gone bool, err error) {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()
@@ -101,7 +59,7 @@ func (fs *FS) deleteOlder(ctx context.Context, p string, ts format.Timestamp) (g
 		// unlisted.
 		at := ts
 		if rec.State == format.StateLive && len(rec.Attrs) == 0 {
-			at = rec.Timestamp.After() // the tombstone of a finished file must lose to a concurrent Renew
+			at = rec.Timestamp.After() // the tombstone of a finished file must lose to every later version
 		}
 		return true, fs.writeTombstone(ctx, rec, at, rec.Content)
 	}
