@@ -13,34 +13,54 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// pushSmall pushes a new image with a config and the given number of small layers.
-func (s *site) pushSmall(tag string, layers int) {
-	m := document{MediaType: v1.MediaTypeImageManifest}
-	for n := range 1 + layers {
-		content := fmt.Appendf(nil, `{"author":"%s %d"}`, tag, n)
+// pushSmall pushes a new image with a config and the given number of new, small layers.
+func (s *site) pushSmall(tag string, layers int) { s.pushOnLayers(tag, tag, layers) }
+
+// pushOnLayers pushes an image with a new config, and with the layers of the image "base".
+func (s *site) pushOnLayers(tag, base string, layers int) {
+	push := func(mediaType string, content []byte) v1.Descriptor {
 		require.True(s.t, s.pushBlob("app", content, 1))
-		m.Layers = append(m.Layers, describe(v1.MediaTypeImageLayer, content))
+		return describe(mediaType, content)
 	}
-	m.Config, m.Layers = &m.Layers[0], m.Layers[1:]
-	m.Config.MediaType = v1.MediaTypeImageConfig
+	config := push(v1.MediaTypeImageConfig, fmt.Appendf(nil, `{"author":%q}`, tag))
+	m := document{MediaType: v1.MediaTypeImageManifest, Config: &config}
+	for n := range layers {
+		m.Layers = append(m.Layers, push(v1.MediaTypeImageLayer, fmt.Appendf(nil, "%s %d", base, n)))
+	}
 	require.True(s.t, s.pushManifest(ref{"app", tag}, encode(m)))
 }
 
-// The count includes the few requests that overlap with others.
+// Each request takes one simulated millisecond, so the duration counts the serial round trips.
 func TestRequestsOfASmallPush(t *testing.T) {
-	h := newHost(t)
-	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t, h, 1)
-		var before int
-		s.serving(func() {
-			s.pushSmall("first", 3)
-			synctest.Wait()
-			before = s.groups.Calls
-			s.pushSmall("second", 3)
+	for _, c := range []struct {
+		name, base           string
+		options              hostOptions
+		roundTrips, requests int
+	}{
+		{"new layers", "second", hostOptions{}, 115, 210},
+		{"old layers with a cache", "first", hostOptions{cache: true}, 50, 112},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			h := newHostWith(t, c.options)
+			synctest.Test(t, func(t *testing.T) {
+				s := newSite(t, h, 1)
+				var before, roundTrips int
+				s.serving(func() {
+					s.pushSmall("first", 3)
+					synctest.Wait()
+					before = s.groups.Calls
+					s.groups.SetFaults(nil, func() time.Duration { return time.Millisecond })
+					began := time.Now()
+					s.pushOnLayers("second", c.base, 3)
+					roundTrips = int(time.Since(began) / time.Millisecond)
+					time.Sleep(time.Second) // The count of requests includes those in the background.
+				})
+				t.Log("round trips:", roundTrips, "requests:", s.groups.Calls-before)
+				require.LessOrEqual(t, roundTrips, c.roundTrips)
+				require.LessOrEqual(t, s.groups.Calls-before, c.requests)
+			})
 		})
-		t.Log("requests:", s.groups.Calls-before)
-		require.LessOrEqual(t, s.groups.Calls-before, 212)
-	})
+	}
 }
 
 func TestRequestsOfACollectionOfOldImages(t *testing.T) {
