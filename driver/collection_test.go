@@ -183,14 +183,15 @@ func TestOnlineCollectionWithEveryKindOfDamage(t *testing.T) {
 	})
 }
 
-func TestHeadSucceedsIfKeepingCannotWrite(t *testing.T) {
+func TestFullDiskStopsNeitherCollectionsNorPulls(t *testing.T) {
 	onGarbage(t, hostOptions{}, func(s *site) {
-		s.collect(true)
-		p := s.withDriver(s.host.mode, crash{before: 1}, func() {
+		s.isFull = true
+		marked := s.collect(true).Marked
+		s.serving(func() {
 			require.Equal(s.t, http.StatusOK, s.head(blobURL("app", chunkedLayer)))
 			require.Equal(s.t, http.StatusOK, s.head(oldIndex.in("app").String()))
 		})
-		require.True(s.t, p.crashed)
+		require.Equal(s.t, marked, s.collect(true).Deleted)
 	})
 }
 

@@ -114,6 +114,7 @@ type process struct {
 	*kvtest.Mem
 	crash       crash
 	unreachable uint32 // a group, or 0
+	isFull      bool   // Only writes that use the reserve succeed.
 
 	mu      sync.Mutex
 	writes  map[uint32]int
@@ -145,6 +146,9 @@ func (p *process) Write(ctx context.Context, group uint32, key string, w kv.Writ
 	if group == p.unreachable {
 		return kvtest.ErrDown
 	}
+	if p.isFull && !kv.UsesReserve(ctx) {
+		return kv.ErrNoSpace
+	}
 	if !p.mayWrite(group) {
 		return errCrashed
 	}
@@ -164,6 +168,7 @@ type site struct {
 	host   *host
 	groups *kvtest.Mem                 // nil for the oracle
 	oracle storagedriver.StorageDriver // replaces the driver under test
+	isFull bool                        // see process
 
 	contents   map[digest.Digest][]byte
 	references map[ref]bool
@@ -196,7 +201,7 @@ func (s *site) clone() *site {
 }
 
 func (s *site) newProcess(c crash) *process {
-	return &process{Mem: s.groups, crash: c, writes: make(map[uint32]int)}
+	return &process{Mem: s.groups, crash: c, isFull: s.isFull, writes: make(map[uint32]int)}
 }
 
 // withDriver runs f as a new process.

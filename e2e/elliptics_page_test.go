@@ -168,6 +168,8 @@ func TestDistributionPage(t *testing.T) {
 	page.run(module, nil, nil) // skopeo copy
 	must(t, nil, "skopeo", "copy", "--src-tls-verify=false", "docker://"+registry.addr+"/my-image:1", "dir:"+t.TempDir())
 	page.run(module, nil, nil) // skopeo delete
+	require.Contains(t, page.run(module, nil, nil).output, "\nmarked 0 manifests, 3 blobs")
+	require.NotContains(t, page.next("text"), "--yes", "the line for cron")
 	registry.stop()
 
 	require.Contains(t, page.run(module, nil, nil).output, "0 blobs marked, 3 blobs and 0 manifests eligible for deletion")

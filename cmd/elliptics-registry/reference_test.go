@@ -55,6 +55,7 @@ These cases differ:
 | ~block add~ | It acts at once, unless it warns of a running image, a shared platform, an ended delay, or a possibly related image. It then exits with status 2. |
 | ~mirror block~ | It acts at once, unless that ends a delay. It then exits with status 2. |
 | ~copy~ | It acts at once, unless the copies of a whole repository could make retention delete other images. It then exits with status 2. |
+| ~garbage-collect~ | It acts at once, except for the first run on [Distribution's layout](../elliptics/distribution.md#collect-garbage), which exits with status 2. |
 | ~import-v1~ | It skips the private repositories, imports the others, and exits with status 1. |
 | ~rm~, ~repository rm~ | They act at once, unless an image is running. They then remove nothing, and exit with status 2. |
 | ~rm --free~ | It asks on a terminal. In a script, it exits with status 2. |

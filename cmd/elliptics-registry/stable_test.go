@@ -103,6 +103,7 @@ var jsonDocuments = map[string]struct {
 	"exception withdraw":             {"", exceptions.Exception{}},
 	"fsck":                           {"fsck", fsck.Report{}},
 	"garbage-collect":                {"garbage-collect", storagecmd.CollectReport{}},
+	"garbage-collect (Distribution)": {"", storagecmd.DistributionCollectReport{}}, // TestCollectionInDistributionsLayout runs it
 	"health":                         {"health", ready.Condition{}},
 	"history":                        {"history shop/app:1.0", imageadmin.HistoryEntry{}},
 	"ls":                             {"ls shop/app", imageadmin.ImageList{}},

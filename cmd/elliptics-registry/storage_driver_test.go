@@ -48,7 +48,6 @@ func TestCollectionNowInDistributionsLayout(t *testing.T) {
 	}
 
 	file := clitest.ConfigWith(t, clitest.NodesOf(c)+", groups: [1, 2, 3]")
-	require.Contains(t, clitest.MustFail(t, "garbage-collect", "--config", file), "run Distribution's own garbage-collect")
 	require.Regexp(t, "^would remove 1 chunk of content that Distribution has deleted\n"+kept+"$", clitest.MustRun(t, "garbage-collect", "--now", "--dry-run", "--config", file).Out)
 	require.True(t, isStored(deleted))
 

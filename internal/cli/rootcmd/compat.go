@@ -62,9 +62,6 @@ func parseDistributionLine(commandLine []string) (distributionLine, error) {
 	line := distributionLine{args: slices.Clone(args), fileIndex: -1}
 	cmd, rest, _ := New().Find(args) // The real run reports any mistake.
 	cmd.SetOut(io.Discard)
-	if cmd.Name() == "garbage-collect" {
-		storagecmd.AddDeleteUntagged(cmd)
-	}
 	if !slices.Contains([]string{"serve", "garbage-collect"}, cmd.Name()) || cmd.ParseFlags(rest) != nil {
 		return line, err
 	}

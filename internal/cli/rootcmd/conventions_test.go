@@ -16,7 +16,7 @@ import (
 
 var (
 	// otherYes lists the commands that act without --yes. docs/reference/commands.md explains each.
-	otherYes = []string{"block add", "mirror block", "copy", "import", "import-v1", "rm", "repository rm"}
+	otherYes = []string{"block add", "mirror block", "copy", "garbage-collect", "import", "import-v1", "rm", "repository rm"}
 
 	previewFlag      = regexp.MustCompile(`^(dry.+|preview|simulate|no-?op|what-?if)$`)
 	confirmationFlag = regexp.MustCompile(`^(force|confirm|assume-yes|no-prompt)$`)

@@ -15,21 +15,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// AddDeleteUntagged defines Distribution's flag, which only "garbage-collect FILE" has.
-func AddDeleteUntagged(collect *cobra.Command) {
-	collect.Flags().BoolP("delete-untagged", "m", false, "first delete the images that have no tag")
-}
-
 // AdaptGarbageCollect gives "garbage-collect FILE" and its --delete-untagged their meanings in
 // Distribution.
 func AdaptGarbageCollect(root *cobra.Command, configFile string) {
 	collect, _, _ := root.Find([]string{"garbage-collect"}) // The command exists.
-	AddDeleteUntagged(collect)
 	run := collect.RunE
 	collect.RunE = func(cmd *cobra.Command, args []string) error {
 		settings, err := local.LoadConfig(configFile)
@@ -42,7 +37,10 @@ func AdaptGarbageCollect(root *cobra.Command, configFile string) {
 		}
 		if cli.IsGiven(cmd.Flags(), "delete-untagged") {
 			sweep := cli.WithExitStatus(func(*cobra.Command, []string) error { return deleteAllUntagged(cmd, settings) })
-			if err := sweep(cmd, args); err != nil {
+			switch err := sweep(cmd, args); {
+			case err == nil:
+				_ = cmd.Flags().Set("delete-untagged", "false") // The collection would refuse it.
+			case !errors.Is(err, upgrade.ErrNeeded): // In Distribution's layout, the collection applies it.
 				return err
 			}
 		}

@@ -90,6 +90,7 @@ const maxItems = 10_000
 func GarbageCollect() *cobra.Command {
 	var flags local.Flags
 	var report cli.ReportFlags
+	var distribution distributionFlags
 	var dry, now, includeExpired bool
 	cmd := &cobra.Command{
 		Use:     "garbage-collect",
@@ -117,12 +118,18 @@ restorable for their full day, unless you add --include-expired.
 An image whose tag was overwritten is not garbage. It stays until it is deleted, for
 example by "rm --untagged" or by a retention rule.
 
-If Distribution has stored the images through the storage driver, only its own
-garbage-collect finds the garbage. --now then removes what Distribution has deleted.` + cli.ExitHelp,
+If Distribution has stored the images through the storage driver, a run marks the
+unused data, and deletes what an earlier run has marked at least 23 hours before, so run
+it daily. Its registries keep serving pushes. The first run needs --yes, because a
+registry with an older driver must not write to that storage. --now then only frees the
+space of what has been deleted.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			if includeExpired && !now {
 				return cli.Usagef("--include-expired has no effect without --now")
+			}
+			if now && distribution != (distributionFlags{}) {
+				return cli.Usagef("--delete-untagged and --yes cannot be combined with --now; in Distribution's layout, --now only empties the trash")
 			}
 			settings, err := flags.LoadFor(&report)
 			if err != nil {
@@ -146,6 +153,9 @@ garbage-collect finds the garbage. --now then removes what Distribution has dele
 			}
 			defer keeper.Close()
 			err = local.WithImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
+				if err := distribution.checkUnused(); err != nil {
+					return err
+				}
 				var audit *access.Audit
 				if !dry {
 					if audit, err = local.OpenAudit(settings); err != nil {
@@ -159,7 +169,7 @@ garbage-collect finds the garbage. --now then removes what Distribution has dele
 			case !errors.Is(err, upgrade.ErrNeeded):
 				return err
 			case !now:
-				return fmt.Errorf("%w; to keep that layout, run Distribution's own garbage-collect, and then this command with --now", err)
+				return collectDistribution(cmd, settings, distribution, dry, &report)
 			}
 			purging := settings.Config.Storage.Maintenance.UploadPurging
 			return local.WithStorage(cmd, settings, func(s *backend.Storage) error { return emptyDriverTrash(cmd, s, purging, dry, &report) })
@@ -170,6 +180,7 @@ garbage-collect finds the garbage. --now then removes what Distribution has dele
 	cli.DryRunVar(cmd.Flags(), &dry, "only list what would be removed")
 	cmd.Flags().BoolVar(&now, "now", false, "free the space immediately; deleted images can no longer be restored")
 	cmd.Flags().BoolVar(&includeExpired, "include-expired", false, "with --now, also destroy the images that retention rules deleted")
+	distribution.add(cmd)
 	return cmd
 }
 
