@@ -40,7 +40,7 @@ var expected = [permit.NumWays]string{
 	permit.Conversion:  "yes    yes yes -        -   no",
 	permit.Restore:     "yes    yes yes yes      -   yes",
 	permit.Follower:    "no     yes no  blobs    ask no",
-	permit.Cache:       "cached yes yes yes      no  no",
+	permit.Cache:       "cached yes own yes      no  no",
 	permit.Refusal:     "cached yes -   -        yes no",
 	permit.Eviction:    "cached yes -   -        no  yes",
 	permit.MirrorBlock: "no     yes -   -        yes no",
@@ -52,6 +52,7 @@ var expected = [permit.NumWays]string{
 var effects = map[string]permit.Effect{
 	"no": permit.Enforce, "ask": permit.Ask, "yes": permit.Exempt, "-": permit.Unrelated,
 	"cached": permit.EnforceIfPushed, "blobs": permit.EnforceManifest,
+	"own": permit.Exempt, // The way refuses before it reaches the gate.
 }
 
 // A danger makes a rule apply to a trial. prepare runs before the way's own preparation, and arm
@@ -104,6 +105,9 @@ func TestEveryCell(t *testing.T) {
 				require.Equal(t, effects[want], permit.Of(permit.Rule(rule), permit.Way(id)).Effect)
 				if want == "-" {
 					return
+				}
+				if want == "own" {
+					want = "no"
 				}
 				stores, removes := d.ofStore && w.store != nil, d.ofRemoval && w.remove != nil
 				require.True(t, stores || removes, "no scenario drives the cell")

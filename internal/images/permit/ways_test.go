@@ -256,7 +256,8 @@ func evict(t *trial, _ bool) {
 // collectOrphan removes the platform of a deleted index, which has only its digest tag.
 func collectOrphan(t *trial) func(bool) {
 	t.tag = images.DigestTag(t.image.Digest)
-	index := t.client.Push(repository, registrytest.Index(t.image), "latest")
+	index := registrytest.Index(t.image)
+	t.client.Push(repository, index, images.DigestTag(index.Digest))
 	push(t, t.image, t.tag)
 	require.NoError(t.T, imagestest.DeleteManifest(t.T.Context(), t, repository, index.Digest, ""))
 	return func(bool) { t.Pass(imagestest.Long) }

@@ -413,7 +413,7 @@ paths:
           description: The repository or all selected entries do not exist.
           content: {application/json: {schema: {anyOf: [{$ref: "#/components/schemas/Problem"}, {$ref: "#/components/schemas/DeleteResult"}]}}}
         "409":
-          description: A rule protects a tag, a tag has changed, or an index needs the image.
+          description: A rule protects a tag, a tag has changed, an index needs the image, or an image is running and yes is not set.
           content: {application/json: {schema: {anyOf: [{$ref: "#/components/schemas/Problem"}, {$ref: "#/components/schemas/DeleteResult"}]}}}
         "503":
           description: The storage failed.
