@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
@@ -14,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
@@ -125,4 +127,16 @@ func TestInstalledConfiguration(t *testing.T) {
 	require.Empty(t, clitest.MustRun(t, "ls", "--data", "registry-data").ErrOut)
 	filetest.Write(t, local.InstalledConfig, unedited)
 	require.Empty(t, clitest.MustRun(t, "ls").ErrOut)
+}
+
+func TestListShowsTheOriginalPushOfAnImportedTag(t *testing.T) {
+	t.Parallel()
+	source, target, backup := t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "backup")
+	pushed := time.Now().Add(-72 * time.Hour).UTC()
+	clitest.WithImageStore(t, source, func() time.Time { return pushed }, nil, func(s *images.Store) {
+		(&clitest.Pusher{T: t, Store: s}).Image("app", "1.0", "anna", "the app", nil)
+	})
+	clitest.MustRun(t, "export", backup, "--data", source)
+	clitest.MustRun(t, "import", backup, "--data", target)
+	require.Contains(t, clitest.MustRun(t, "ls", "app", "--data", target).Out, pushed.Format(time.DateOnly))
 }

@@ -24,8 +24,8 @@ func Ls() *cobra.Command {
 		Aliases: []string{"list", "images", "tags"},
 		Short:   "List repositories, or the tags of one",
 		Long: `List repositories, or the tags of a REPOSITORY with the digest and the total size of each
-image, and the time when the tag was set. A prefix lists the repositories below it, as in
-"ls team".
+image, and the time when the tag was set. For an imported tag, that is its original push,
+if the source has revealed it. A prefix lists the repositories below it, as in "ls team".
 
 --untagged lists the images that have no tag, such as those that a push has overwritten,
 each with its platforms and referrers. "rm --untagged" removes them.
@@ -98,7 +98,11 @@ func imageRows(l *imageadmin.ImageList, onTerminal bool) (rows [][]string) {
 	}
 	rows = append(rows, []string{"TAG", "DIGEST", "SIZE", "SET"})
 	for _, t := range l.Tags {
-		rows = append(rows, []string{t.Name, string(t.Digest), cli.Size(t.Size), t.Set.Format(time.RFC3339)})
+		set := t.Set
+		if images.IsImporter(t.By) && !t.Pushed.IsZero() && t.Pushed.Before(set) {
+			set = t.Pushed
+		}
+		rows = append(rows, []string{t.Name, string(t.Digest), cli.Size(t.Size), set.Format(time.RFC3339)})
 	}
 	if onTerminal && slices.ContainsFunc(l.Tags, func(t imageadmin.ListedTag) bool { return t.Kind == label.BuildCache }) {
 		rows[0] = append(rows[0], "KIND")

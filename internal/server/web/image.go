@@ -151,6 +151,15 @@ func (h *Handler) target(r *route.Request, reference, platform string) (*inspect
 	return t, err
 }
 
+// useOriginalPush replaces the time of an image's import with its tag's earlier push to the source.
+func (h *Handler) useOriginalPush(ctx context.Context, v *Image) error {
+	lines, err := h.opt.Images.TagLines(ctx, v.Repository, []string{v.Tag})
+	if len(lines) > 0 && lines[0].Pushed.Before(v.Pushed) {
+		v.Pushed = lines[0].Pushed
+	}
+	return err
+}
+
 func (h *Handler) image(r *route.Request) (*route.Page, error) {
 	t, err := h.target(r, r.PathValue("reference"), r.Query("platform"))
 	if err != nil && t != nil && r.Viewer.MayRestore(t.Repository) {
@@ -209,6 +218,9 @@ func (h *Handler) image(r *route.Request) (*route.Page, error) {
 	})
 	if t.Tag != "" {
 		g.Go(func() (err error) { v.History, err = h.history(ctx, repository, t.Tag, v.MayRestore); return err })
+	}
+	if t.Tag != "" && images.IsImporter(m.By) {
+		g.Go(func() error { return h.useOriginalPush(ctx, v) })
 	}
 	if err := g.Wait(); err != nil {
 		return nil, err
