@@ -167,6 +167,9 @@ func describeDifferences(s Status) string {
 	return ": " + problem.Examples(differences)
 }
 
+// SignInAdvice concerns every recovery, because the backup omits the records of sign-ins.
+const SignInAdvice = "People who use single sign-on must sign in to the web page again before their tokens work."
+
 // RecoveryProblems reports what is still missing after the registry was restored from the bucket:
 // blobs that have not been copied back to the disk yet, the setting bucket.history, changes that
 // may be lost, and images that could not be restored.
@@ -189,7 +192,7 @@ func (b *Backup) RecoveryProblems(ctx context.Context) (problems []problem.Probl
 	if r.Unclean && b.store.Now().Sub(r.Time) < lossNoticePeriod {
 		problems = append(problems, recoveryLossy.New(
 			"The registry has recovered from the bucket after a crash, so any change after "+r.Taken.UTC().Format(time.RFC3339)+" is lost.",
-			"Repeat the pushes, deletions, and revocations since that time. This notice ends after a week.").Dismissible(r.Snapshot.String()))
+			"Repeat the pushes, deletions, and revocations since that time. "+SignInAdvice+" This notice ends after a week.").Dismissible(r.Snapshot.String()))
 	}
 	for _, p := range r.Problems {
 		replaced, err := IsPushedAgain(ctx, b.store, p, r.Time)

@@ -20,10 +20,13 @@ type clients struct {
 	file     string          // the htpasswd file
 	foreign  bool            // auth.token is set, so only an external server knows the users
 	accounts bool            // auth.accounts is set, so the storage can hold more users
+	// notAnIssuer follows an unknown issuer's name in a message.
+	notAnIssuer string
 }
 
 func newClients(c *Config) *clients {
 	k := &clients{issuers: make(map[string]bool), groups: sortedKeys(c.Policy.Groups), foreign: c.Auth.Token != nil, accounts: c.Auth.Accounts != nil}
+	k.notAnIssuer = "is not an issuer in auth.oidc"
 	for _, o := range c.Auth.OIDC {
 		k.issuers[o.Name] = k.issuers[o.Name] || o.Groups != ""
 	}
@@ -67,7 +70,7 @@ func (k *clients) whyUnmatched(entry string) (why string, mayChange bool) {
 	case hasPrefix && (prefix == "user" || prefix == "local"):
 		return "users of auth.htpasswd have no prefix; write " + rest, false
 	case hasPrefix:
-		return fmt.Sprintf("%s is not an issuer in auth.oidc%s", prefix, suggest.DidYouMean(prefix, append(sortedKeys(k.issuers), "robot"))), false
+		return prefix + " " + k.notAnIssuer + suggest.DidYouMean(prefix, append(sortedKeys(k.issuers), "robot")), false
 	}
 	onlyIssuers := k.file == "" && len(k.issuers) > 0
 	switch {

@@ -94,7 +94,8 @@ type decoder struct {
 
 	// decoded is the length that "wrong" had when decoding ended and the consistency checks began.
 	// It lets refuse skip a second error about a key that could not be decoded.
-	decoded int
+	decoded    int
+	isProposal bool // the sections other than proposedSections are those of a running registry
 }
 
 // add appends a mistake to the given list, together with the line or environment variable that set

@@ -15,7 +15,7 @@ func (k *rulesChecker) checkUserFrom(rule *policy.AccessRule) {
 	i := slices.IndexFunc(k.config.Auth.OIDC, func(o OIDC) bool { return o.Name == rule.UserFrom })
 	switch {
 	case i < 0:
-		k.refuse(key, fmt.Sprintf("%q is not an issuer in auth.oidc%s", rule.UserFrom, suggest.DidYouMean(rule.UserFrom, sortedKeys(k.clients.issuers))))
+		k.refuse(key, fmt.Sprintf("%q %s%s", rule.UserFrom, k.clients.notAnIssuer, suggest.DidYouMean(rule.UserFrom, sortedKeys(k.clients.issuers))))
 		return
 	case !slices.ContainsFunc(rule.Repositories, policy.IsHome):
 		k.warn(key, "no effect without {user} in the rule's repositories")

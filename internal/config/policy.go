@@ -42,6 +42,9 @@ const minPulled = 48 * time.Hour
 func (d *decoder) rules(c *Config) *policy.Rules {
 	p := &c.Policy
 	k := rulesChecker{decoder: d, config: c, names: make(map[string]bool), clients: newClients(c)}
+	if d.isProposal {
+		k.clients.notAnIssuer = "is not an issuer of the running registry, which learns of a new one in auth.oidc only at a restart"
+	}
 	rules := &policy.Rules{Access: k.access(c)}
 	rules.Pull = k.pullRules(c, rules.Access)
 	k.checkIssuersSayUsers(rules)

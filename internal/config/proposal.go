@@ -123,7 +123,7 @@ func (s *Settings) Propose(text string) (*Proposed, error) {
 			return nil, fmt.Errorf("the section %.64q cannot be previewed; send only %s", name, strings.Join(proposedSections, ", "))
 		}
 	}
-	d := &decoder{variables: make(map[*yaml.Node]string), places: make(places)}
+	d := &decoder{variables: make(map[*yaml.Node]string), places: make(places), isProposal: true}
 	d.override(root, slices.DeleteFunc(os.Environ(), func(variable string) bool { return !setsProposedKey(variable) }))
 	c := *s.Config
 	c.Policy = Policy{}

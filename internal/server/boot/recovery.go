@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -15,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
@@ -280,6 +282,9 @@ func (l *Loader) recoverFrom(ctx context.Context, b *layout.Bucket, storage *bac
 	}
 	if report.Unclean {
 		l.log.Warn("the previous registry did not stop cleanly, so its last changes may be lost", "after", report.Time.Format(time.RFC3339))
+	}
+	if slices.ContainsFunc(l.settings.Config.Auth.OIDC, func(o config.OIDC) bool { return o.SignIn }) {
+		l.log.Warn(bucket.SignInAdvice)
 	}
 	l.log.Info("recovered from the bucket", "snapshot", report.Snapshot.String(), "taken", report.Time.Format(time.RFC3339),
 		"repositories", len(report.Repositories), "manifests", report.Total.Manifests, "tags", report.Total.Tags, "problems", report.ProblemCount,
