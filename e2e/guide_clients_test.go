@@ -83,7 +83,7 @@ mkdir -p /etc/docker; echo '{"features": {"containerd-snapshotter": true}}' > /e
 	const promoted = publicName + "/team/prod/app:v1.0.0"
 	source := app + ":v1.0.0"
 	if strings.Contains(r.onLaptop("docker buildx version"), "0.13.") {
-		require.Contains(t, r.onLaptop("! docker buildx imagetools create -t "+promoted+"-direct "+source), "403")
+		require.Contains(t, r.onLaptop("! docker buildx imagetools create -t "+publicName+"/team/prod/app:v1.0.1 "+source), "403")
 		const candidate = publicName + "/team/prod/app:candidate"
 		r.onLaptop("docker buildx imagetools create -t " + candidate + " " + source)
 		source = candidate

@@ -244,17 +244,17 @@ func TestGuide(t *testing.T) {
 
 	r.server.appendTo(packagedConfig, markedBlock(t, spacePage, "rules"))
 	r.laptop.appendTo("/root/config.yml", r.onServer("cat "+packagedConfig))
-	require.Contains(t, r.follow(spacePage, "plan"), "nightly builds")
+	require.Contains(t, r.follow(spacePage, "plan"), "pull requests")
 	r.follow(spacePage, "reload")
 	require.Contains(t, r.onServer("elliptics-registry du"), "of 50 GiB")
-	require.Equal(t, "pushed", r.push(robot, "team/app:v1"))
-	require.Contains(t, r.push(robot, "team/app:v1"), "immutable")
+	require.Equal(t, "pushed", r.push(robot, "team/app:v1.2.3"))
+	require.Contains(t, r.push(robot, "team/app:v1.2.3"), "immutable")
 	r.follow(spacePage, "free")
 
 	r.backUp(startMinIO(t))
 	requireRestored := func() {
 		t.Helper()
-		r.onLaptop("skopeo copy --src-creds " + robot + " docker://registry.example.com/team/app:v1 dir:$(mktemp -d)")
+		r.onLaptop("skopeo copy --src-creds " + robot + " docker://registry.example.com/team/app:v1.2.3 dir:$(mktemp -d)")
 		require.Equal(t, "pushed", r.push(robot, "team/app:latest"))
 	}
 	r.replaceServer(r.savedSettings() + " /var/backups/elliptics-registry")

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
 const currentPolicy = `
@@ -112,4 +113,30 @@ func TestPlan(t *testing.T) {
 	s.Configure("storage: {", "storage: {maintenance: {readonly: {enabled: true}}, ")
 	require.NoError(t, s.Start())
 	require.Contains(t, s.plan(cli.StatusProblems, s.proposed).Out, "deletes 2 more tags", "in a read-only registry")
+}
+
+// A rule's period restarts at an import, so only the forecast shows what the rule will delete.
+func TestPlanAfterAnImport(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newPlanSite(t)
+	rule := currentPolicy + `  retention: [{name: builds, repositories: ["**"], tags: ["*"], newest: 1, pulled: 30d}]`
+	require.Regexp(t, `without a loss:\nretention  rule "builds" deletes 2 tags \(.+B\) from .*, unless they are pulled`, s.plan(0, rule).Out)
+
+	source, _ := clitest.Stopped(t, func(p *clitest.Pusher) {
+		for _, tag := range []string{"1.1.0", "1.2.0"} {
+			p.Image("worker", tag, "anna", tag, nil)
+		}
+	})
+	backup := filepath.Join(t.TempDir(), "backup")
+	clitest.InStore(t, source, "export", backup)
+	clitest.MustRun(t, "import", backup, "--config", s.File())
+	require.Regexp(t, `^retention  rule "builds" deletes 1 tag .*imported and not used since, such as worker:1.1.0\n`, s.plan(cli.StatusProblems, rule).Out)
+
+	s.Configure(currentPolicy, rule+"\n")
+	require.Regexp(t, `(?s)expires after \S+ worker:1.1.0 .*later, retention deletes 3 tags `, clitest.MustRun(t, "garbage-collect", "--dry-run", "--config", s.File()).Out)
+
+	withIssuer := strings.Replace(currentPolicy, `push: ["robot:shop-ci"]`, `push: ["robot:shop-ci", "company:ann"]`, 1)
+	r := clitest.Run(t, "check-config", s.Write("config.yml", withIssuer), "--plan", s.Base, "--token-file", filepath.Join(s.Dir, "planner"))
+	require.Contains(t, r.Out+r.ErrOut, "company is not an issuer of the running registry")
 }

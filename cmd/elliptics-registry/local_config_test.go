@@ -52,7 +52,7 @@ func TestCommandsFindTheFileOfInit(t *testing.T) {
 	require.Empty(t, run(0, "ls --data registry-data").ErrOut)
 	require.Regexp(t, `delete +no`, run(0, "check-access robot:ci app").Out)
 
-	require.NotContains(t, run(0, "garbage-collect --dry-run").Out, "app:nightly-1")
+	require.Contains(t, run(0, "garbage-collect --dry-run").Out, "would delete app:nightly-1")
 	require.Contains(t, run(0, "garbage-collect --dry-run --config config.yml").Out, "would delete app:nightly-1")
 	require.Contains(t, run(0, "garbage-collect --now").ErrOut, "only with --config")
 	require.Zero(t, run(0, "rm app:nightly-1 --quiet"))

@@ -327,6 +327,7 @@ type way struct {
 	promise
 	arrive     func(*testing.T, *origin) *ruled
 	isFollowed bool // the team's rules do not apply
+	isImport   bool
 }
 
 var otherWays = map[string]way{
@@ -369,9 +370,9 @@ var otherWays = map[string]way{
 		}
 		return r
 	}},
-	"a conversion": {promise: asDated, arrive: func(t *testing.T, o *origin) *ruled { return withRules(o.converted(t).site) }},
+	"a conversion": {promise: asDated, isImport: true, arrive: func(t *testing.T, o *origin) *ruled { return withRules(o.converted(t).site) }},
 	"a recovery":   {arrive: func(_ *testing.T, o *origin) *ruled { return withRules(o.recovered()) }},
-	"a volume's takeover": {promise: asDated, arrive: func(t *testing.T, o *origin) *ruled {
+	"a volume's takeover": {promise: asDated, isImport: true, arrive: func(t *testing.T, o *origin) *ruled {
 		r := withRules(startSite(t, accessRules))
 		volume := &compat.Volume{Root: o.volume(), Data: t.TempDir()}
 		target := compat.Target{Images: r.store, Free: func() int64 { return math.MaxInt64 }, Progress: func(string) {}, Log: slog.New(slog.DiscardHandler)}
@@ -387,12 +388,12 @@ func allWays() map[string]way {
 		if name == undatedSource {
 			first, again = asNew, asReturning
 		}
-		ways["a first import from "+name] = way{promise: first, arrive: func(t *testing.T, o *origin) *ruled {
+		ways["a first import from "+name] = way{promise: first, isImport: true, arrive: func(t *testing.T, o *origin) *ruled {
 			r := withRules(startSite(t, accessRules))
 			require.Empty(t, r.importTwice(prepare(t, o)).Problems)
 			return r
 		}}
-		ways["a return from "+name] = way{promise: again, arrive: func(t *testing.T, o *origin) *ruled {
+		ways["a return from "+name] = way{promise: again, isImport: true, arrive: func(t *testing.T, o *origin) *ruled {
 			start := prepare(t, o)
 			r := withRules(o.site)
 			if name == "a running registry" { // The source must keep its tags.
@@ -410,7 +411,7 @@ func allWays() map[string]way {
 	// The order must survive each further move of a converted store.
 	for _, name := range []string{"a follower", "an undelete", "a recovery", "a first import from an export", "a first import from a running registry"} {
 		next := ways[name]
-		ways[name+" after a conversion"] = way{promise: next.promise, isFollowed: next.isFollowed, arrive: func(t *testing.T, o *origin) *ruled {
+		ways[name+" after a conversion"] = way{promise: next.promise, isFollowed: next.isFollowed, isImport: true, arrive: func(t *testing.T, o *origin) *ruled {
 			c := o.converted(t)
 			o.stop()
 			machines{c.site}.wait(t, 4, day)
@@ -421,7 +422,7 @@ func allWays() map[string]way {
 }
 
 // However the tags arrive, each rule deletes only the oldest releases, no sooner than promised, and
-// at the time that a preview names.
+// at the time that a preview and the forecast name.
 func TestCalendarOfArrivals(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -435,6 +436,9 @@ func TestCalendarOfArrivals(t *testing.T) {
 func (w way) check(r *ruled) {
 	t, arrived := r.t, time.Now()
 	preview := r.apply(true)
+	forecast := make(map[string]gc.Upcoming)
+	_, err := r.collector.ForecastRetention(t.Context(), nil, func(u gc.Upcoming) { forecast[u.Name()] = u })
+	require.NoError(t, err)
 	deleted := make(map[string]time.Time)
 	for time.Since(arrived) < rulePeriod+2*day {
 		for name := range r.apply(false) {
@@ -448,6 +452,8 @@ func (w way) check(r *ruled) {
 			name := repository + ":" + tag
 			at, isDeleted := deleted[name]
 			e, isPreviewed := preview[name]
+			upcoming, isForecast := forecast[name]
+			require.Equal(t, isDeleted, isForecast, "%s in the forecast", name)
 			isNewest := period == 0 && i >= 2
 			isSkipped := w.isFollowed && repository == teamApp
 			if isNewest || isSkipped {
@@ -458,6 +464,8 @@ func (w way) check(r *ruled) {
 			require.True(t, isDeleted, "%s must go", name)
 			// The arrival itself takes some time, but less than a step.
 			require.Greater(t, at.Sub(arrived), w.under(rule)-step/2, name)
+			require.WithinRange(t, at, upcoming.From, upcoming.From.Add(step+step/2), "%s in the forecast", name)
+			require.Equal(t, w.isImport, upcoming.IsUnusedImport, name)
 			isTooYoung := period > 0 && w.under(rule) == period
 			require.Equal(t, !isTooYoung, isPreviewed, "%s in the preview", name)
 			if isPreviewed {

@@ -70,8 +70,7 @@ func TestCalendarOfServer(t *testing.T) {
 		fake, exports := s3test.NewServer(t), t.TempDir()
 		bucket := fmt.Sprintf("bucket: {url: %q, endpoint: %q, region: us-east-1, credentials: %q, history: 1d}",
 			fake.Options.URL, fake.Options.Endpoint, fake.Options.Credentials)
-		s := startSite(t, bucket+accessRules+fromManual(t, "guide/05-space-and-retention.md")+
-			`    - {name: overwritten images, repositories: ["team/**"], untagged: 30d}`)
+		s := startSite(t, bucket+accessRules+fromManual(t, "guide/05-space-and-retention.md"))
 		s.bucket = fake.Client(t)
 		m := &model{newest: 10, pulled: 30 * day, untagged: 30 * day}
 

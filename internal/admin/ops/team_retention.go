@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
 // These are the operations on a team's own retention rules. A preview edits one rule, and returns
@@ -93,6 +95,9 @@ type RetentionPreview struct {
 	Followed  []string             `json:"followed,omitempty"` // the repositories that the rules match, but skip until a promotion
 	Replaced  *RetentionRule       `json:"replaced,omitempty"` // the saved rule that has the name of the new one, if any
 	Warnings  []string             `json:"warnings,omitempty"` // the limits that the replaced rule has, and the new one lacks
+	// The further tags that the rules will delete later, if nobody pushes or pulls. It lists up to
+	// 1,000.
+	Forecast gc.Outlook `json:"forecast,omitzero"`
 }
 
 // ExpiringTag describes a tag that a team's rules would delete.

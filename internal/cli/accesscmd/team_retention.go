@@ -167,7 +167,13 @@ func printRetentionChange(w io.Writer, change RetentionChange) error {
 			fmt.Fprintf(w, "would delete %s:%s (%s)\n", t.Repository, t.Tag, t.Why)
 		}
 		fmt.Fprintf(w, "tags to delete at %s: %d, of which the configuration's rules would have kept %d\n", p.Starts.Format(time.RFC3339), p.Count, p.KeptCount)
-		fmt.Fprintln(w, "more tags follow as they age, and an image is deleted with its last tag")
+		for _, u := range p.Forecast.Items {
+			fmt.Fprintf(w, "expires after %s: %s\n", u.From.Format(time.RFC3339), u.Name())
+		}
+		if p.Forecast.Count() > 0 {
+			fmt.Fprintln(w, "later, retention", p.Forecast.Summary())
+		}
+		fmt.Fprintln(w, "more tags follow as new ones are pushed, and an image is deleted with its last tag")
 		for _, name := range p.Followed {
 			fmt.Fprintf(w, "skipped %s, which is followed; the rules will apply to it a day after its promotion\n", name)
 		}

@@ -28,7 +28,7 @@ func RequirePlan(m *Member) {
 	const rules = "policy: {immutable: [{name: a, repositories: [shop/app], tags: [v1]}], retention: [{name: b, repositories: ['**'], tags: ['*'], newest: 1}]}"
 	file := filetest.Temp(m.T, "config.yml", rules)
 	r := RunProgram(m.T, nil, "check-config", file, "--plan", m.Base).Expect(m.T, cli.StatusProblems)
-	require.Contains(m.T, r.Out, "refuses to move or delete shop/app:v1")
+	require.Contains(m.T, r.Out, "protects shop/app:v1")
 }
 
 var SiteBackends = []string{"embedded", "cluster", "groups"}

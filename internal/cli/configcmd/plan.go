@@ -23,10 +23,10 @@ import (
 const planHelp = `
 
 --plan URL instead shows what the file's policy would change in a running registry: who
-loses access, what retention deletes, which pulls are refused, which quotas are full,
-and which tags become immutable. It changes nothing, and needs the permission admin. It
-sends only the sections policy and signatures, with the public keys that exist here, and
-needs none of the registry's other files or environment variables.
+loses access, what retention deletes now and later, which pulls are refused, which
+quotas are full, and which tags become immutable. It changes nothing, and needs the
+permission admin. It sends only the sections policy and signatures, with the public keys
+that exist here, and needs none of the registry's other files or environment variables.
 
 Exit status with --plan: 0 no losses, 1 losses, 2 wrong usage, a refused login, or an
 invalid policy, 3 the plan failed or is incomplete. With --strict, warnings give 2.`

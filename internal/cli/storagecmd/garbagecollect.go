@@ -1,6 +1,7 @@
 package storagecmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -54,6 +55,12 @@ type CollectReport struct {
 	// Deferred lists the deletions that only wait for a timer, up to maxExpired of them. Only a dry
 	// run reports them.
 	Deferred []gc.Expired `json:"deferred,omitempty"`
+	// RetentionBytes is what the repositories no longer need after the deletions in Expired. Only a
+	// dry run estimates it.
+	RetentionBytes int64 `json:"retention_bytes,omitempty"`
+	// Forecast describes the later deletions if nobody pushes or pulls, including the deferred
+	// ones. It lists up to maxExpired of them. Only a dry run has it.
+	Forecast gc.Outlook `json:"forecast,omitzero"`
 
 	Waiting int       `json:"waiting"` // the number of scheduled garbage checks that are not due yet
 	First   time.Time `json:"first"`   // when the earliest of the checks counted in Waiting is due
@@ -101,8 +108,9 @@ signatures and other referrers of deleted manifests, and abandoned uploads. "ser
 does the same automatically. Clients may push and pull meanwhile.
 
 The retention rules of the configuration (policy.retention) are applied first. With
---dry-run, the tags that they would delete are listed with the reason. The rules of a
-./config.yml that was found without --config are previewed, but never applied.
+--dry-run, the tags that they would delete are listed with the reason, followed by those
+that will expire later unless somebody pushes or pulls. The rules of a ./config.yml that
+was found without --config are previewed, but never applied.
 
 Deleted images can be restored with "undelete" for a day, or as long as
 storage.elliptics.keepdeleted says. Their space is freed in several steps after that.
@@ -141,8 +149,11 @@ space of what has been deleted.` + cli.ExitHelp,
 			for _, mistake := range slices.Concat(settings.Tolerated, settings.Warnings) {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.Printable(mistake))
 			}
+			if len(flags.UnappliedRetention) > 0 && dry {
+				settings.Policy.Retention = flags.UnappliedRetention
+			}
 			if len(flags.UnappliedRetention) > 0 && !report.Quiet {
-				cmd.PrintErrln("the registry applies the retention rules by itself; this command applies them only with --config", local.ConfigFile)
+				cmd.PrintErrln("the registry applies the retention rules by itself; this command previews them with --dry-run, and applies them only with --config", local.ConfigFile)
 			}
 			if settings.Policy.TeamRetention && !report.Quiet {
 				cmd.PrintErrln("only serve applies the retention rules of teams, so this command omits them")
@@ -206,7 +217,11 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store,
 	opt.Progress = func(done, all int) {
 		show.Update(cli.Stage{Name: string(gc.StageReviews), Done: int64(done), Total: int64(all), Unit: "checks"})
 	}
+	var previewed []gc.Expired
 	opt.Expired = func(e gc.Expired) {
+		if run.DryRun {
+			previewed = append(previewed, e)
+		}
 		if !flags.Quiet {
 			printExpired(out, &e, run.DryRun)
 		}
@@ -237,8 +252,23 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store,
 			fmt.Fprintln(out, describeCollected(&item, run.DryRun))
 		}
 	}
-	r, err := gc.New(store, gc.Options{AwaitPulls: true, KeepsForSource: keeper.Keeps}).Collect(cmd.Context(), opt)
+	collector := gc.New(store, gc.Options{AwaitPulls: true, KeepsForSource: keeper.Keeps})
+	r, err := collector.Collect(cmd.Context(), opt)
 	finished := err == nil || errors.Is(err, records.ErrSkipped)
+	if finished && run.DryRun {
+		show.Update(cli.Stage{Name: "forecasting retention"})
+		var forecastErr error
+		report.RetentionBytes, forecastErr = collector.ForecastRetention(cmd.Context(), previewed, func(u gc.Upcoming) {
+			report.Forecast.Add(u, maxExpired)
+			if !flags.Quiet && !u.IsDeferred {
+				fmt.Fprintf(out, "expires after %s: %s (rule %q)\n", u.From.Format(time.RFC3339), u.Name(), u.Rule)
+			}
+		})
+		if forecastErr != nil && !errors.Is(forecastErr, records.ErrSkipped) {
+			return fmt.Errorf("forecast of retention: %w", forecastErr)
+		}
+		err = cmp.Or(err, forecastErr)
+	}
 	if finished && r.Blobs > 0 && !run.DryRun {
 		local.RecountEvicted(cmd.Context(), store)
 	}
@@ -309,6 +339,12 @@ func printCollection(w io.Writer, r *CollectReport) {
 	}
 	if r.Expired > 0 {
 		fmt.Fprintf(w, "%s by retention rules: %d\n", expired, r.Expired)
+	}
+	if r.RetentionBytes > 0 {
+		fmt.Fprintf(w, "these deletions would free up to %s after the restore period\n", cli.Size(r.RetentionBytes))
+	}
+	if r.Forecast.Count() > 0 {
+		fmt.Fprintln(w, "later, retention", r.Forecast.Summary())
 	}
 	fmt.Fprintf(w, "%s %s, %s (%s), %s\n", verb, cli.Plural(r.RemovedManifests, "manifest"), cli.Plural(r.Blobs, "blob"), cli.Size(r.Bytes), cli.Plural(r.Uploads, "upload"))
 	if r.Condemned+r.Young > 0 {

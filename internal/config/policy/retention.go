@@ -33,8 +33,10 @@ type Expired struct {
 	// Pulled is the period within which a pull saves the tag: the tag must be kept if its manifest
 	// was last pulled less than this long ago. Zero means that the tag expires regardless of pulls.
 	Pulled time.Duration
-	Rule   string // the names of the retention rules that apply to the tag
-	Why    string
+	// KeptUntil is the end of the periods that count from the tag's push or arrival.
+	KeptUntil time.Time
+	Rule      string // the names of the retention rules that apply to the tag
+	Why       string
 }
 
 // NewestFirst returns a copy of the tags, in the order in which rules rank them.
@@ -55,7 +57,7 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 		imageRanks[i] = make(map[string]int)
 	}
 	for _, t := range NewestFirst(tags) {
-		var pulled time.Duration
+		var pulled, longest time.Duration
 		var names, why []string
 		kept := false
 		age := min(now.Sub(t.Pushed), now.Sub(t.Imported))
@@ -75,10 +77,13 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 			isRecent := period > 0 && age < period
 			kept = kept || tagRank <= r.Newest || imageRank <= r.NewestImages || isRecent || fits
 			pulled = max(pulled, r.Pulled)
+			longest = max(longest, period)
 			names, why = append(names, r.Name), append(why, r.reason(tagRank, imageRank, age))
 		}
 		if len(names) > 0 && !kept {
-			expired = append(expired, Expired{Tag: t, Pulled: pulled, Rule: strings.Join(names, ", "), Why: strings.Join(why, "; ")})
+			expired = append(expired, Expired{
+				Tag: t, Pulled: pulled, KeptUntil: now.Add(longest - age), Rule: strings.Join(names, ", "), Why: strings.Join(why, "; "),
+			})
 		}
 	}
 	slices.Reverse(expired)

@@ -100,7 +100,7 @@ func (s *budgetScan) run(ctx context.Context) (matched []*sizedManifest, _ error
 		if !s.rule.Repositories.Match(e.Name) {
 			continue
 		}
-		r := &repositoryScan{budgetScan: s, repository: e.Name, manifests: make(map[digest.Digest]*sizedManifest), headers: make(map[digest.Digest]*format.Record)}
+		r := s.scanOf(e.Name)
 		for _, step := range []func(context.Context) error{r.readManifests, r.readBlobSizes, r.readTags, r.selectImages, r.readUses, r.protect, r.protectPrimary} {
 			if err := step(ctx); err != nil {
 				return nil, err
@@ -109,6 +109,10 @@ func (s *budgetScan) run(ctx context.Context) (matched []*sizedManifest, _ error
 		matched = append(matched, slices.DeleteFunc(r.matched, func(m *sizedManifest) bool { return m.isExcluded })...)
 	}
 	return matched, nil
+}
+
+func (s *budgetScan) scanOf(repository string) *repositoryScan {
+	return &repositoryScan{budgetScan: s, repository: repository, manifests: make(map[digest.Digest]*sizedManifest), headers: make(map[digest.Digest]*format.Record)}
 }
 
 func (s *budgetScan) intactList(ctx context.Context, name string) (*store.List, error) {

@@ -51,6 +51,7 @@ type Collector struct {
 	clock      *clockguard.Guard
 	stats      statsKeeper
 	isDry      bool // its changes are discarded
+	isForecast bool // it is dry, and defers every deletion of retention; see Forecast
 	// plannedBlobs is Preview.PlannedBlobs during a preview, and otherwise nil.
 	plannedBlobs map[digest.Digest]int64
 }

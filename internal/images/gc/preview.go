@@ -25,9 +25,11 @@ type Preview struct {
 	// The default is the present.
 	At time.Time
 
-	collector *Collector
-	rules     *policy.Rules
-	budgets   budgets
+	collector  *Collector
+	rules      *policy.Rules
+	budgets    budgets
+	teams      teamsByNamespace // nil except in a Forecast
+	isForecast bool
 }
 
 // PreviewRetention returns a Preview of the given rules. It does no I/O.
@@ -40,7 +42,11 @@ func (c *Collector) PreviewRetention(rules *policy.Rules) *Preview {
 func (p *Preview) Horizon() time.Time {
 	opt := p.collector.opt
 	longest := max(recentUse, opt.Grace)
-	for _, rule := range p.rules.Retention {
+	rules := slices.Clone(p.rules.Retention)
+	for _, team := range p.teams {
+		rules = append(rules, team.Rules...)
+	}
+	for _, rule := range rules {
 		longest = max(longest, rule.Pushed, rule.Pulled, rule.Untagged)
 	}
 	return opt.Now().Add(longest).Add(db.PulledPrecision)
@@ -136,6 +142,7 @@ func (p *Preview) each(ctx context.Context, repositories []string, apply func(*r
 	err = c.dryRun(func(scratch *Collector) error {
 		scratch.images.SetRules(p.rules)
 		scratch.plannedBlobs = p.PlannedBlobs
+		scratch.isForecast = p.isForecast
 		if !p.At.IsZero() {
 			later := *scratch.opt
 			later.Now = func() time.Time { return p.At }
@@ -144,10 +151,10 @@ func (p *Preview) each(ctx context.Context, repositories []string, apply func(*r
 		hasBudget := p.rules != nil && slices.ContainsFunc(p.rules.Retention, func(rule policy.Retention) bool { return rule.HasBudget() })
 		var skips store.Skips
 		for _, name := range repositories {
-			r := &retainer{Collector: scratch, repository: name, rules: p.rules.Retained(name), budgets: p.budgets, now: scratch.opt.Now()}
+			r := &retainer{Collector: scratch, repository: name, rules: p.rules.Retained(name), team: p.teams.of(name), budgets: p.budgets, now: scratch.opt.Now()}
 			r.onlyReports = !hasBudget && policy.Untagged(r.rules) == nil
 			r.report = func(e Expired) { expired = append(expired, e) }
-			if len(r.rules) == 0 {
+			if len(r.rules) == 0 && r.team == nil {
 				continue
 			}
 			if err := skips.Tolerate(apply(r, kv.UseReserve(ctx))); err != nil {

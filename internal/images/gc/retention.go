@@ -32,6 +32,7 @@ type Expired struct {
 
 	isOfTeam bool // only a team's rules expire the tag
 	isUnused bool // a pull would have saved the image
+	fate     fate // set only in a forecast
 }
 
 // IsDeferred reports whether the deletion only waits for a timer. Only dry runs report such
@@ -211,6 +212,12 @@ type candidate struct {
 	rank         time.Time // pushed, or the original push of an imported tag; it only orders tags
 	imported     time.Time // when the tag was imported from Distribution's volume, or zero
 	returned     time.Time // when an import brought the expired tag back, or zero; it only restarts periods
+	isImported   bool      // see the function isImported
+}
+
+// usedAt returns the time from which the period "pulled" counts.
+func (c *candidate) usedAt(pulled, promoted time.Time) time.Time {
+	return latest(pulled, c.pushed, c.imported, c.returned, promoted)
 }
 
 // evaluate reads the repository, and returns the tags that r.rules expire.
@@ -325,6 +332,7 @@ func (r *retainer) readCandidates(ctx context.Context) error {
 				c.Set = t.Record.Mtime.Time()
 			}
 			c.rank = t.RankOf(t.Digest, c.pushed)
+			c.isImported = isImported(t)
 			return err
 		})
 	}
@@ -381,7 +389,7 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 			if err != nil {
 				return nil, err
 			}
-			if r.unusedFor(latest(pulled, c.pushed, c.imported, c.returned, r.promoted)) < e.Pulled {
+			if r.unusedFor(c.usedAt(pulled, r.promoted)) < e.Pulled {
 				continue
 			}
 		}
@@ -398,9 +406,15 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 		if arrived := c.Arrived(); arrived.After(c.rank) {
 			due = latest(due, arrived.Add(r.opt.Grace))
 		}
-		if !r.now.Before(due) {
+		switch {
+		case r.isForecast:
+			err = r.foreseeTag(ctx, e, deletion, due)
+		case r.now.Before(due):
+			err = r.deferUntil(ctx, due, deletion)
+		default:
 			expired = append(expired, deletion)
-		} else if err := r.deferUntil(ctx, due, deletion); err != nil {
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

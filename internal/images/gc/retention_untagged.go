@@ -181,6 +181,9 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	if !h.IsUnheld(policy.DigestTagged(p.rules)) || slices.ContainsFunc(h.Parents, isLeftToCollector) {
 		return nil
 	}
+	if p.isForecast && len(h.Parents) > 0 { // Garbage collection removes it after its deleted index.
+		return nil
+	}
 	clock := p.clock.Cached()
 	lostTag := clock.Corrected(p.lostLastTag(d, rec, h, began))
 
@@ -191,8 +194,8 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	if p.now.Sub(pushed) < period {
 		return nil
 	}
-	pulled, err := p.lastPull(ctx, d)
-	pulled = latest(pulled, p.promoted, pushed) // A push also counts as a pull.
+	lastPull, err := p.lastPull(ctx, d)
+	pulled := latest(lastPull, p.promoted, pushed) // A push also counts as a pull.
 	if err != nil {
 		return err
 	}
@@ -215,6 +218,10 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	waitsUntil := p.budgetsWaitUntil(d, func(rule *policy.Retention) bool { return rule.Untagged > 0 })
 	if overBudget != "" { // The measurement ignores the arrival of an imported image.
 		waitsUntil = latest(waitsUntil, m.Pushed.Add(recentUse))
+	}
+	if p.isForecast {
+		e.fate = fateOfUntagged(m, rec, lastPull, overBudget != "")
+		return p.deferUntil(ctx, latest(pulled.Add(period), lostTag.Add(period), waitsUntil), e)
 	}
 	if p.unusedFor(lostTag) < period || p.now.Before(waitsUntil) {
 		e.Why = "untagged, limit " + policy.Days(period) + overBudget + digestTagNote(h)

@@ -8,4 +8,6 @@
 // is empty only if the policies are equal.
 //
 // A loss is a change that refuses something that works today, deletes data, or ends a protection.
+// A deletion that waits for a rule's period is the rule's purpose, so it is a loss only for an
+// imported image that nobody has used since, whose period has just begun although it is old.
 package plan

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
 // Plan lists what a proposed policy would change.
@@ -37,12 +39,15 @@ type Change struct {
 	// The IDs of the client's affected tokens.
 	Tokens    []string  `json:"tokens,omitempty"`
 	TokenUsed time.Time `json:"token_used,omitzero"` // the last day on which one of these tokens was used
+	// For expires and expires-unused, the first date and the bytes of the deletions.
+	Forecast gc.Outlook `json:"forecast,omitzero"`
 }
 
 // Subject identifies a Change.
 type Subject struct {
-	// The losses are denies, deletes, will-delete, refuses, will-refuse, fills, unlocks, locks, and
-	// removes. The other effects are grants, keeps, reports, accepts, frees, and edits.
+	// The losses are denies, deletes, will-delete, expires-unused, refuses, will-refuse, fills,
+	// unlocks, locks, and removes. The other effects are expires, grants, keeps, reports, accepts,
+	// frees, and edits.
 	Effect Effect `json:"effect"`
 	Rule   string `json:"rule,omitempty"`
 	// A user, a robot, or anonymous. Without it, a pull rule's change concerns all clients that are
@@ -63,6 +68,7 @@ type Item struct {
 	Digest       digest.Digest `json:"digest,omitempty"`
 	Reason       string        `json:"reason,omitempty"`
 	Environments []string      `json:"environments,omitempty"`
+	From         time.Time     `json:"from,omitzero"` // for expires and expires-unused, the earliest time of the deletion
 }
 
 // Unit is what a Change counts.
@@ -84,21 +90,23 @@ type Effect string
 
 // The values of Effect appear in JSON.
 const (
-	Denies     Effect = "denies"      // a client loses a permission
-	Grants     Effect = "grants"      // a client gains a permission
-	Deletes    Effect = "deletes"     // retention deletes what it keeps today
-	WillDelete Effect = "will-delete" // the same, but the deletion waits for a timer
-	Keeps      Effect = "keeps"       // retention keeps what it is about to delete
-	Refuses    Effect = "refuses"     // pulls fail
-	WillRefuse Effect = "will-refuse" // pulls will fail within pullrules.Notice
-	Reports    Effect = "reports"     // pulls would fail if the rule were enforced
-	Accepts    Effect = "accepts"     // pulls no longer fail
-	Fills      Effect = "fills"       // a quota is full
-	Frees      Effect = "frees"       // a quota is no longer full
-	Locks      Effect = "locks"       // tags become immutable
-	Unlocks    Effect = "unlocks"     // tags are no longer immutable
-	Removes    Effect = "removes"     // a grant, an exemption, or a protection ends, with unknown consequences
-	Edits      Effect = "edits"       // a rule differs, and no other change shows that
+	Denies        Effect = "denies"         // a client loses a permission
+	Grants        Effect = "grants"         // a client gains a permission
+	Deletes       Effect = "deletes"        // retention deletes what it keeps today
+	WillDelete    Effect = "will-delete"    // the same, but the deletion waits for a timer
+	Expires       Effect = "expires"        // retention will delete it, unless somebody pushes or pulls it
+	ExpiresUnused Effect = "expires-unused" // the same, for an imported image that nobody has used since
+	Keeps         Effect = "keeps"          // retention keeps what it is about to delete
+	Refuses       Effect = "refuses"        // pulls fail
+	WillRefuse    Effect = "will-refuse"    // pulls will fail within pullrules.Notice
+	Reports       Effect = "reports"        // pulls would fail if the rule were enforced
+	Accepts       Effect = "accepts"        // pulls no longer fail
+	Fills         Effect = "fills"          // a quota is full
+	Frees         Effect = "frees"          // a quota is no longer full
+	Locks         Effect = "locks"          // tags become immutable
+	Unlocks       Effect = "unlocks"        // tags are no longer immutable
+	Removes       Effect = "removes"        // a grant, an exemption, or a protection ends, with unknown consequences
+	Edits         Effect = "edits"          // a rule differs, and no other change shows that
 )
 
 type meaning struct {
@@ -113,12 +121,14 @@ var meanings = []meaning{
 	{Denies, "access", true, "loses"},
 	{Deletes, "retention", true, "deletes"},
 	{WillDelete, "retention", true, "will delete"},
+	{ExpiresUnused, "retention", true, ""}, // The forecast has its own verb.
 	{Refuses, "pull", true, "refuses"},
 	{WillRefuse, "pull", true, "will refuse"},
 	{Fills, "quota", true, "refuses pushes to"},
 	{Unlocks, "immutable", true, "no longer protects"},
-	{Locks, "immutable", true, "refuses to move or delete"},
+	{Locks, "immutable", true, "protects"},
 	{Removes, "", true, "no longer"},
+	{Expires, "retention", false, ""},
 	{Grants, "access", false, "gains"},
 	{Keeps, "retention", false, "no longer deletes"},
 	{Reports, "pull", false, "reports"},

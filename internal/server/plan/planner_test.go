@@ -64,7 +64,7 @@ func TestSummaries(t *testing.T) {
 		`pull: rule "production" refuses shop/api:2.3.0, which runs in production (it is not signed by release)`,
 		`pull: rule "production" refuses shop/web:1 (it is not signed by release)`,
 		`quota: rule "team" refuses pushes to shop/ (it is already 2 tags over the limit of 1 tag)`,
-		`immutable: rule "releases" refuses to move or delete 2 tags, such as shop/api:2.3.0`,
+		`immutable: rule "releases" protects 2 tags, such as shop/api:2.3.0, so a job that moves or deletes such a tag will fail`,
 		"access: bob gains admin",
 	}, summaries(w.plan(request)))
 

@@ -18,24 +18,37 @@ import (
 // retentionBatch is the number of repositories in one dry run, which keeps its deletions in memory.
 const retentionBatch = 50
 
-// compareRetention compares what the next run of retention deletes or defers under each policy.
+// compareRetention compares what retention deletes under each policy, in its next run and later.
 func (c *comparison) compareRetention(ctx context.Context) error {
 	collector := gc.New(c.Images, gc.Options{})
 	previews := []*gc.Preview{collector.PreviewRetention(c.current.rules), collector.PreviewRetention(c.proposed.rules)}
+	forecasts := []*gc.Forecast{collector.NewForecast(c.current.rules), collector.NewForecast(c.proposed.rules)}
 	for batch := range slices.Chunk(filter(c.repositories, c.retentionDiffers), retentionBatch) {
 		var expired [2][]gc.Expired
+		var upcoming [2][]gc.Upcoming
 		for i, preview := range previews {
 			var err error
 			expired[i], err = preview.Expired(ctx, batch)
-			if errors.Is(err, store.ErrSkipped) {
-				c.gap(unreadableRepositories)
-			} else if err != nil {
+			if err := c.tolerateSkips(err); err != nil {
+				return err
+			}
+			err = forecasts[i].Run(ctx, batch, expired[i], func(u gc.Upcoming) { upcoming[i] = append(upcoming[i], u) })
+			if err := c.tolerateSkips(err); err != nil {
 				return err
 			}
 		}
 		c.addExpired(expired[0], expired[1])
+		c.addUpcoming(deletionTimes(expired[0], upcoming[0]), upcoming[1])
 	}
 	return nil
+}
+
+func (c *comparison) tolerateSkips(err error) error {
+	if errors.Is(err, store.ErrSkipped) {
+		c.gap(unreadableRepositories)
+		return nil
+	}
+	return err
 }
 
 // retentionDiffers also considers the immutable rules, because retention spares immutable tags.
@@ -70,23 +83,57 @@ func (c *comparison) addExpired(current, proposed []gc.Expired) {
 
 // soonerThan returns the deletions of list that other lacks, or has at a later time.
 func soonerThan(list, other []gc.Expired) []gc.Expired {
-	inOther := make(map[string]time.Time, len(other))
-	for _, e := range other {
-		inOther[nameOf(e.Repository, e.Tag, e.Digest)] = e.NotBefore
-	}
+	inOther := deletionTimes(other, nil)
 	return filter(list, func(e gc.Expired) bool {
 		notBefore, ok := inOther[nameOf(e.Repository, e.Tag, e.Digest)]
 		return !ok || e.NotBefore.Before(notBefore)
 	})
 }
 
-func (c *comparison) addDeletion(effect Effect, e gc.Expired, reason string) {
-	s := Subject{Effect: effect, Rule: e.Rule, Unit: Tag}
-	if e.Tag == "" {
-		s.Unit = Manifest
+// deletionTimes returns the earliest time of each deletion by its name, or zero if it is due.
+func deletionTimes(expired []gc.Expired, upcoming []gc.Upcoming) map[string]time.Time {
+	times := make(map[string]time.Time, len(expired)+len(upcoming))
+	for _, u := range upcoming {
+		times[u.Name()] = u.From
 	}
-	c.add(s, e.Repository, Item{Name: nameOf(e.Repository, e.Tag, e.Digest), Digest: e.Digest, Reason: reason})
-	for rule := range strings.SplitSeq(e.Rule, ", ") {
+	for _, e := range expired {
+		times[nameOf(e.Repository, e.Tag, e.Digest)] = e.NotBefore
+	}
+	return times
+}
+
+// addUpcoming records the later deletions that the proposal adds or brings forward.
+func (c *comparison) addUpcoming(current map[string]time.Time, proposed []gc.Upcoming) {
+	for _, u := range proposed {
+		from, isDeleted := current[u.Name()]
+		if u.IsDeferred || (isDeleted && !u.From.Before(from)) {
+			continue
+		}
+		effect := Expires
+		if u.IsUnusedImport {
+			effect = ExpiresUnused
+			c.markShown(u.Rule)
+		}
+		change := c.add(retentionSubject(effect, u.Rule, u.Tag), u.Repository, Item{Name: u.Name(), Digest: u.Digest, From: u.From})
+		change.Forecast.Add(u, 0)
+	}
+}
+
+func (c *comparison) addDeletion(effect Effect, e gc.Expired, reason string) {
+	c.add(retentionSubject(effect, e.Rule, e.Tag), e.Repository, Item{Name: nameOf(e.Repository, e.Tag, e.Digest), Digest: e.Digest, Reason: reason})
+	c.markShown(e.Rule)
+}
+
+func retentionSubject(effect Effect, rules, tag string) Subject {
+	if tag == "" {
+		return Subject{Effect: effect, Rule: rules, Unit: Manifest}
+	}
+	return Subject{Effect: effect, Rule: rules, Unit: Tag}
+}
+
+// markShown takes the names of the retention rules of a deletion.
+func (c *comparison) markShown(rules string) {
+	for rule := range strings.SplitSeq(rules, ", ") {
 		c.shown[ruleID("retention", rule)] = true
 	}
 }

@@ -21,6 +21,10 @@ func (c *Change) summary(now time.Time) string {
 		return fmt.Sprintf("rule %q %s %s; it may affect future images or unknown users", c.Rule, verb, c.Items[0].Name)
 	case c.Effect == Removes && c.Count > 1:
 		return fmt.Sprintf("rule %q %s %s (and %s)", c.Rule, verb, c.Items[0].Name, english.Plural(c.Count-1, "more removal", ""))
+	case c.Effect == Expires, c.Effect == ExpiresUnused:
+		return fmt.Sprintf("rule %q %s%s", c.Rule, c.Forecast.Summary(), c.forecastDetails())
+	case c.Effect == Locks:
+		return fmt.Sprintf("rule %q %s %s, so a job that moves or deletes such a tag will fail", c.Rule, verb, c.objects())
 	case c.Unit == Registry:
 		return fmt.Sprintf("%s %s %s%s", c.Client, verb, c.Action, c.tokenUse(now))
 	case c.Action != "":
@@ -29,6 +33,18 @@ func (c *Change) summary(now time.Time) string {
 		return fmt.Sprintf("for %s, rule %q %s %s", c.Client, c.Rule, verb, c.objects())
 	}
 	return fmt.Sprintf("rule %q %s %s", c.Rule, verb, c.objects())
+}
+
+// forecastDetails says why a forecast is a loss, and gives an example.
+func (c *Change) forecastDetails() string {
+	reason, example := "", "; for example "
+	if c.Loss {
+		reason, example = "; imported and not used since", ", such as "
+	}
+	if len(c.Items) == 0 {
+		return reason
+	}
+	return reason + example + c.Items[0].Name
 }
 
 // objects names the only item, or counts the items and gives an example.

@@ -20,6 +20,8 @@ type Preview struct {
 	Count, KeptCount int // Count includes KeptCount
 	// Followed holds all repositories that the rules match, but skip until a promotion.
 	Followed []string
+	// Forecast describes the deletions after Starts, if nobody pushes or pulls.
+	Forecast gc.Outlook
 }
 
 // Preview evaluates rules as if they were saved now, and changes nothing. It waits for the team's
@@ -42,7 +44,20 @@ func (s *Store) Preview(ctx context.Context, t *teams.Team, rules []Rule) (*Prev
 	}
 	defer unlock()
 	p := &Preview{Starts: s.images.Now().Add(gc.TeamDelay)}
-	p.Followed, err = gc.New(s.images, gc.Options{}).PreviewTeam(ctx, &gc.TeamRules{Team: t.Team, Rules: compiled}, p.Starts, p.add)
+	collector, team := gc.New(s.images, gc.Options{}), &gc.TeamRules{Team: t.Team, Rules: compiled}
+	var previewed []gc.Expired
+	p.Followed, err = collector.PreviewTeam(ctx, team, p.Starts, func(e gc.Expired, isKept bool) {
+		p.add(e, isKept)
+		previewed = append(previewed, e)
+	})
+	if err != nil {
+		return nil, err
+	}
+	err = collector.ForecastTeam(ctx, team, p.Starts, previewed, func(u gc.Upcoming) {
+		if !u.IsDeferred { // Count includes it.
+			p.Forecast.Add(u, maxListed)
+		}
+	})
 	return p, err
 }
 

@@ -181,6 +181,11 @@ func (expiring) ApplyRetention(_ context.Context, _ bool, found func(gc.Expired)
 	return nil
 }
 
+func (expiring) ForecastRetention(_ context.Context, _ []gc.Expired, found func(gc.Upcoming)) (int64, error) {
+	found(gc.Upcoming{Repository: "shop/checkout", Tag: "1.0.2", Rule: "releases", From: time.Now().AddDate(0, 0, 9), Bytes: 12 << 20})
+	return 0, nil
+}
+
 func (expiring) Budgets(context.Context) ([]gc.Budget, error) {
 	return []gc.Budget{{Rule: "CI builds", Limit: 2 << 30, Bytes: 1900 << 20, OldestUse: time.Now().Add(-12 * 24 * time.Hour)}}, nil
 }

@@ -38,10 +38,12 @@ type SpacePage struct {
 	// Only administrators get them.
 	//
 	// A budget can span any repositories, so others must not see it.
-	Budgets      []gc.Budget     `json:"budgets,omitempty"`
-	Expiring     []gc.Expired    `json:"expiring,omitempty"` // the images that retention rules delete next
-	MoreExpiring int             `json:"more_expiring,omitempty"`
-	Notices      display.Notices `json:"notices,omitempty"` // says what was cut or could not be read
+	Budgets      []gc.Budget  `json:"budgets,omitempty"`
+	Expiring     []gc.Expired `json:"expiring,omitempty"` // the images that retention rules delete next
+	MoreExpiring int          `json:"more_expiring,omitempty"`
+	// The further images that retention will delete if nobody pushes or pulls, earliest first.
+	Forecast gc.Outlook      `json:"forecast,omitzero"`
+	Notices  display.Notices `json:"notices,omitempty"` // says what was cut or could not be read
 }
 
 // SpaceTotal describes the size of the whole registry. Only administrators get it.
@@ -154,6 +156,14 @@ func (h *Handler) spacePage(r *route.Request) (*route.Page, error) {
 		default:
 			v.MoreExpiring++
 		}
+	}
+	for _, u := range now.Value.Upcoming {
+		if r.Viewer.MayPull(u.Repository) {
+			v.Forecast.Add(u, shownExpiring)
+		}
+	}
+	if now.Value.SkipsDamage {
+		v.Notices.Add("The forecast of the retention rules omits repositories with unreadable records, which the command repair finds.")
 	}
 	if now.Value.ExpiringCut {
 		v.Notices.Add("The preview of the retention rules is incomplete, because they delete so many images. The command garbage-collect --dry-run lists all.")

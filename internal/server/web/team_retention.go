@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/ops"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
@@ -185,6 +186,8 @@ func (h *Handler) previewRetention(r *route.Request, request ops.PreviewRetentio
 			result.Tags = append(result.Tags, ops.ExpiringTag{Repository: e.Repository, Tag: e.Tag, Why: e.Why, Kept: i < len(preview.Kept)})
 		}
 	}
+	result.Forecast = preview.Forecast
+	result.Forecast.Items = slices.DeleteFunc(result.Forecast.Items, func(u gc.Upcoming) bool { return !r.Viewer.MayPull(u.Repository) })
 	for _, name := range preview.Followed {
 		if r.Viewer.MayPull(name) {
 			result.Followed = append(result.Followed, name)

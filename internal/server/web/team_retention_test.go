@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 )
 
@@ -83,4 +84,20 @@ func TestRetentionFormKeepsItsInputAfterAMistake(t *testing.T) {
 		require.Regexp(t, `name="`+field+`" value="`+regexp.QuoteMeta(typed)+`" aria-invalid="true"[^>]*></label><p class="mistake"`, dialog)
 		require.Contains(t, dialog, `name="tags" value="`+form.Get("tags")+`"`)
 	}
+}
+
+func TestPagesShowTheForecastOfVisibleRepositories(t *testing.T) {
+	s := newSite(t)
+	rules := s.withTeamRule()
+	rules.Retention = []policy.Retention{{Name: "month", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"*"}, Pulled: 30 * imagestest.Day}}
+	imagestest.PutImage(t, s.images, "shop/web", 1, "young")
+	imagestest.PutImage(t, s.images, "secret/app", 2, "hidden")
+	status, _, page := s.post("/ui/teams/retention/preview", url.Values{"team": {"shop"}, "name": {"builds"}, "tags": {"*"}, "pulled": {"9d"}})
+	require.Equal(t, http.StatusOK, status, page)
+	require.Regexp(t, `(?s)Later, retention may delete 1 tag .*unless it is pulled.*:young`, page)
+
+	s.people.viewer = access.Viewer{Name: "bob", May: func(_, repository string) bool { return repository == "shop/web" }}
+	page = s.expect(http.StatusOK, "/ui/space")
+	require.Regexp(t, `(?s)Retention deletes 1 tag .*unless it is pulled.*:young`, page)
+	require.NotContains(t, page, "secret")
 }

@@ -28,6 +28,7 @@ type Collector interface {
 	FreeBy(due time.Time) time.Time
 	// ApplyRetention is called as a dry run, to preview the retention rules.
 	ApplyRetention(ctx context.Context, dry bool, found func(gc.Expired)) error
+	ForecastRetention(ctx context.Context, previewed []gc.Expired, found func(gc.Upcoming)) (dueBytes int64, _ error)
 	Budgets(ctx context.Context) ([]gc.Budget, error)
 }
 

@@ -2,10 +2,13 @@ package reports
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // SpaceReport holds the data for the space page.
@@ -14,9 +17,11 @@ type SpaceReport struct {
 	FreeBy   time.Time // when all currently unused space will have been freed
 	Budgets  []gc.Budget
 	Expiring []gc.Expired
-	// ExpiringCut is true if the list in expiring is incomplete, because the retention rules would
-	// remove more than maxExpiring images.
+	Upcoming []gc.Upcoming // the later deletions that Expiring lacks, earliest first
+	// ExpiringCut is true if these lists are incomplete, because the retention rules would remove
+	// more than maxExpiring images.
 	ExpiringCut bool
+	SkipsDamage bool // Upcoming omits the repositories with unreadable records
 }
 
 const maxExpiring = 20_000
@@ -48,6 +53,22 @@ func (c *Cache) readSpace(ctx context.Context) (r SpaceReport, err error) {
 		}
 	})
 	if r.ExpiringCut {
+		return r, nil
+	}
+	if err != nil {
+		return r, err
+	}
+	_, err = c.opt.Collector.ForecastRetention(ctx, r.Expiring, func(u gc.Upcoming) {
+		r.ExpiringCut = len(r.Upcoming) == maxExpiring
+		if r.ExpiringCut {
+			stop()
+		} else if !u.IsDeferred {
+			r.Upcoming = append(r.Upcoming, u)
+		}
+	})
+	slices.SortStableFunc(r.Upcoming, func(a, b gc.Upcoming) int { return a.From.Compare(b.From) })
+	r.SkipsDamage = errors.Is(err, store.ErrSkipped)
+	if r.ExpiringCut || r.SkipsDamage {
 		return r, nil
 	}
 	return r, err
