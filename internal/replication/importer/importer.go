@@ -58,7 +58,7 @@ type Options struct {
 	// Tokens restores one token from a backup, and reports whether it was new. If it is nil, tokens
 	// are skipped.
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
-	// CheckToken, if not nil, sees each token before anything is imported, and can refuse the import.
+	// CheckToken, if not nil, sees each token before the import begins, and can refuse it.
 	CheckToken func(stored []byte) error
 	// Uses, if not nil, restores the days of last use among the list entries of a backup.
 	Uses func(ctx context.Context, saved []*statefile.Entry) error
