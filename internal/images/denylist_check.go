@@ -17,7 +17,7 @@ import (
 )
 
 // buildsMemory limits the cached fingerprints of configurations, in bytes. An image with 10 layers
-// and 20 steps takes about 800.
+// and 20 steps takes about 1,000.
 const buildsMemory = 32 << 20
 
 // configTimeout bounds the read of a configuration, which a cache may have to fetch.

@@ -23,14 +23,15 @@ import (
 
 // This file has both sides of the exchange by which a follower adopts the blocks of its source.
 
-// SourceBlock tells a follower that its source refuses a manifest.
+// SourceBlock tells a follower that its source refuses a manifest or a layer.
 type SourceBlock struct {
 	Digest digest.Digest `json:"digest"`
 	// Entry identifies the entry at the source. It is a hash, because the entry's name may have the
 	// digest of an image that the follower may not pull.
-	Entry  string    `json:"entry"`
-	Reason string    `json:"reason,omitempty"`
-	Since  time.Time `json:"since"` // by the source's clock
+	Entry   string    `json:"entry"`
+	Reason  string    `json:"reason,omitempty"`
+	Since   time.Time `json:"since"`           // by the source's clock
+	IsLayer bool      `json:"layer,omitempty"` // the digest is that of a blob
 }
 
 // SourceBlocks is a source's answer about one repository.
@@ -53,9 +54,10 @@ type FollowedBlock struct {
 // followedValue is the Value of an entry in db.FollowedBlocksList, in JSON. The entry is named
 // "REPOSITORY DIGEST ENTRY".
 type followedValue struct {
-	Source string    `json:"s"`
-	Reason string    `json:"r,omitempty"`
-	Since  time.Time `json:"t"`
+	Source  string    `json:"s"`
+	Reason  string    `json:"r,omitempty"`
+	Since   time.Time `json:"t"`
+	IsLayer bool      `json:"l,omitempty"`
 }
 
 func (b *FollowedBlock) name() string {
@@ -94,14 +96,18 @@ func parseFollowedBlocks(entries []format.ListEntry) (blocks []FollowedBlock) {
 		}
 		var v followedValue
 		_ = json.Unmarshal(e.Value, &v) // An entry with an unreadable value still blocks the image.
-		blocks = append(blocks, FollowedBlock{SourceBlock{digest.Digest(fields[1]), fields[2], v.Reason, v.Since}, fields[0], v.Source})
+		blocks = append(blocks, FollowedBlock{SourceBlock{digest.Digest(fields[1]), fields[2], v.Reason, v.Since, v.IsLayer}, fields[0], v.Source})
 	}
 	return blocks
 }
 
 func followedEntries(blocks []FollowedBlock) (entries []denylist.Entry) {
 	for _, b := range blocks {
-		entries = append(entries, denylist.Entry{Image: denylist.FollowedName(b.Repository, b.Digest), Reason: b.Reason, By: FollowActor(b.Source), Since: b.Since})
+		e := denylist.Entry{Image: denylist.FollowedName(b.Repository, b.Digest), Reason: b.Reason, By: FollowActor(b.Source), Since: b.Since}
+		if b.IsLayer {
+			e.Parts = []digest.Digest{denylist.LayerPart(b.Digest)}
+		}
+		entries = append(entries, e)
 	}
 	return entries
 }
@@ -128,7 +134,7 @@ func (s *Store) ChangeFollowedBlocks(ctx context.Context, adopted, lifted []Foll
 	var entries []format.ListEntry
 	for _, b := range adopted {
 		e := format.Add(b.name(), ts)
-		v := followedValue{b.Source, clip.Line(scan.CleanText(b.Reason), MaxReason), b.Since}
+		v := followedValue{b.Source, clip.Line(scan.CleanText(b.Reason), MaxReason), b.Since, b.IsLayer}
 		e.Value, err = json.Marshal(v)
 		if len(e.Value) > format.MaxEntryValue {
 			v.Reason = ""
@@ -166,8 +172,8 @@ func (s *Store) DenylistVersion(ctx context.Context) (string, error) {
 	return entryID(version), nil
 }
 
-// BlocksForFollower names the blocked manifests that a repository has, or is known to have had. It
-// also says which of the asked entries were lifted.
+// BlocksForFollower names the blocked manifests and layers that a repository has, or is known to
+// have had. It also says which of the asked entries were lifted.
 func (s *Store) BlocksForFollower(ctx context.Context, p denylist.Place, asked []string) (*SourceBlocks, error) {
 	l, err := s.StoredDenylist(ctx)
 	if err != nil {
@@ -186,12 +192,39 @@ func (s *Store) BlocksForFollower(ctx context.Context, p denylist.Place, asked [
 		answer.Incomplete = answer.Incomplete || err != nil // The other blocks must not wait.
 		for _, e := range entries {
 			if e.Kind() != denylist.Purged {
-				answer.Blocked = append(answer.Blocked, SourceBlock{d, entryID(e.Image), e.Reason, e.Since})
+				answer.Blocked = append(answer.Blocked, SourceBlock{d, entryID(e.Image), e.Reason, e.Since, false})
 			}
 		}
 	}
+	layers, err := s.blockedLayersIn(ctx, l, p)
+	if err != nil {
+		return nil, err
+	}
+	answer.Blocked = append(answer.Blocked, layers...)
 	answer.Lifted, err = s.liftedAmong(ctx, l, asked)
 	return answer, err
+}
+
+// blockedLayersIn returns the blocked layers whose link to a repository exists, or has a tombstone.
+func (s *Store) blockedLayersIn(ctx context.Context, l *denylist.List, p denylist.Place) (linked []SourceBlock, _ error) {
+	var blocks []SourceBlock
+	var keys []string
+	for _, e := range l.Entries() {
+		if !e.AppliesAt(p) {
+			continue
+		}
+		for _, d := range e.Layers() {
+			blocks = append(blocks, SourceBlock{d, entryID(e.Image), e.Reason, e.Since, true})
+			keys = append(keys, db.LinkKey(p.Repository, d))
+		}
+	}
+	err := s.records.EachRecord(ctx, keys, func(i int, link *format.Record) error {
+		if link != nil {
+			linked = append(linked, blocks[i])
+		}
+		return nil
+	})
+	return linked, err
 }
 
 func (s *Store) pastAndPresentManifests(ctx context.Context, repository string) (digests []digest.Digest, _ error) {

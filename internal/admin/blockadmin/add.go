@@ -28,6 +28,10 @@ type Plan struct {
 	BuiltOn bool          `json:"built_on"` // the block includes the images that extend the image
 	Images  []Image       `json:"images"`   // the covered images that the user may pull
 	Hidden  int           `json:"hidden"`   // the number of further covered images
+	// For a block of layers, the blobs that it refuses.
+	Layers []Layer `json:"layers,omitempty"`
+	// For a block of layers, the number of repositories with a covered image.
+	Repositories int `json:"repositories,omitempty"`
 	// The environments that run a covered image.
 	Environments []string `json:"environments,omitempty"`
 	Concerns     []string `json:"concerns,omitempty"` // the warnings that need consent
@@ -83,11 +87,16 @@ func (o Operator) Add(ctx context.Context, request Request) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(p.Concerns) > 0 && !request.Yes {
+	return o.Apply(ctx, p, request.Reason, request.Yes)
+}
+
+// Apply adds the block that Plan or PlanFile has returned. yes accepts its Concerns.
+func (o Operator) Apply(ctx context.Context, p *Plan, reason string, yes bool) (*Plan, error) {
+	if len(p.Concerns) > 0 && !yes {
 		return nil, imageadmin.Error{Kind: imageadmin.Refused, Err: fmt.Errorf("nothing was blocked, because the block needs consent: %s", strings.Join(p.Concerns, "; "))}
 	}
 	for _, b := range p.blocks {
-		b.Reason = request.Reason
+		b.Reason = reason
 		b.By = o.Images.By
 		err := o.Images.Store.Block(ctx, b)
 		action := ActionAdd

@@ -47,13 +47,15 @@ type Entry struct {
 	Reason  string    `json:"reason"`
 	By      string    `json:"by,omitempty"`
 	Since   time.Time `json:"since"`
+	// For a block of layers, their number. The digest is then that of the first layer.
+	Layers int `json:"layers,omitempty"`
 	// The command that added the block could not cover everything. A preview of the block says why.
 	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // EntryOf describes a registry-wide block.
 func EntryOf(b *denylist.Entry) Entry {
-	return Entry{Digest: b.Named(), BuiltOn: b.IsBuiltOn(), Reason: b.Reason, By: b.By, Since: b.Since.UTC().Truncate(time.Second), Incomplete: b.IsIncomplete()}
+	return Entry{Digest: b.Named(), BuiltOn: b.IsBuiltOn(), Reason: b.Reason, By: b.By, Since: b.Since.UTC().Truncate(time.Second), Incomplete: b.IsIncomplete(), Layers: len(b.Layers())}
 }
 
 func (e Entry) String() string {
@@ -201,6 +203,8 @@ func overlaps(d digest.Digest, lifted, kept []denylist.Entry) (notices []string)
 		switch digests := b.Digests(); {
 		case b.Image == denylist.ImageName(d):
 			what = "the image itself stays blocked"
+		case slices.Contains(b.Layers(), d):
+			what = "another block covers the layer"
 		case slices.Contains(digests, d):
 			what = "another block covers the image"
 		case b.IsBuiltOn() && b.Named() == d:
@@ -242,8 +246,11 @@ func (o Operator) resolve(ctx context.Context, name string, known []digest.Diges
 		image.Digest = t.Digest
 		return image, err
 	case needsRepository:
-		err := o.Images.Store.EachManifest(ctx, image.Repository, func(d digest.Digest, _ *format.Record, _ []db.Reference) error {
+		err := o.Images.Store.EachManifest(ctx, image.Repository, func(d digest.Digest, _ *format.Record, references []db.Reference) error {
 			known = append(known, d)
+			for _, r := range references {
+				known = append(known, r.Digest)
+			}
 			return nil
 		})
 		if err != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
-// Plan searches every repository for what the block of an image would cover.
+// Plan searches every repository for what the block of an image or a layer would cover.
 func (o Operator) Plan(ctx context.Context, name string, builtOn bool) (*Plan, error) {
 	ctx = store.IgnoreGaps(ctx) // Damage must not prevent a block, and the search reports its gaps.
 	stored, err := o.Images.Store.StoredDenylist(ctx)
@@ -40,6 +40,18 @@ func (o Operator) Plan(ctx context.Context, name string, builtOn bool) (*Plan, e
 	}
 	if uses.IsArtifactConfig {
 		return nil, imageadmin.Error{Kind: imageadmin.Invalid, Err: fmt.Errorf("%s is a configuration that unrelated artifacts can share; give the digest of a manifest", image.Digest)}
+	}
+	if len(uses.Copies) == 0 {
+		layer, err := o.findLayer(ctx, p, image.Digest)
+		if err != nil {
+			return nil, err
+		}
+		if layer != nil {
+			p.Layers = []Layer{*layer}
+		}
+		if earlier := entryNamed(stored, denylist.ImageName(p.Digest)); layer != nil || earlier.IsOfLayers() {
+			return p, o.planLayers(ctx, p, stored)
+		}
 	}
 	if err := o.planEntries(ctx, p, uses, stored); err != nil {
 		return nil, err
@@ -205,13 +217,17 @@ func (o Operator) addImages(ctx context.Context, p *Plan, planned *denylist.List
 			continue
 		}
 		covered = append(covered, image)
-		if o.mayPull(image.Repository) {
-			p.Images = append(p.Images, Image{Repository: image.Repository, Digest: image.Digest, Tags: image.Tags, BuiltOn: e.IsBuiltOn(), Deleted: image.Deleted})
-		} else {
-			p.Hidden++
-		}
+		o.addImage(p, image, e.IsBuiltOn())
 	}
 	return covered
+}
+
+func (o Operator) addImage(p *Plan, image search.UsedImage, isDescendant bool) {
+	if !o.mayPull(image.Repository) {
+		p.Hidden++
+		return
+	}
+	p.Images = append(p.Images, Image{Repository: image.Repository, Digest: image.Digest, Tags: image.Tags, BuiltOn: isDescendant, Deleted: image.Deleted})
 }
 
 func (p *Plan) noteEnvironments(covered []search.UsedImage) {
@@ -246,18 +262,24 @@ func (o Operator) noteSharedIndexes(ctx context.Context, p *Plan, covered []sear
 	}
 }
 
-// noteGaps says what the search could not examine.
-func (o Operator) noteGaps(ctx context.Context, p *Plan, uses *search.Uses) {
+// gapsOf says which repositories a search may have missed.
+func (o Operator) gapsOf(uses *search.Uses) (problems []string) {
 	var unsearched names
 	for _, repository := range uses.Unsearched {
 		unsearched.add(repository, o.mayPull(repository))
 	}
 	if !unsearched.isEmpty() {
-		p.Problems = append(p.Problems, `repeat the block when these repositories can be searched, and see "status" if that takes long: `+unsearched.String())
+		problems = append(problems, `repeat the command when these repositories can be searched, and see "status" if that takes long: `+unsearched.String())
 	}
 	if uses.IsCatalogDamaged {
-		p.Problems = append(p.Problems, `the list of repositories is damaged, so some may not have been searched; run "repair", and repeat the block`)
+		problems = append(problems, `the list of repositories is damaged, so some may not have been searched; run "repair", and repeat the command`)
 	}
+	return problems
+}
+
+// noteGaps says what the search could not examine.
+func (o Operator) noteGaps(ctx context.Context, p *Plan, uses *search.Uses) {
+	p.Problems = append(p.Problems, o.gapsOf(uses)...)
 	if len(uses.Copies) == 0 {
 		p.Warnings = append(p.Warnings, "no repository has this digest, so its platforms and copies are unknown, and are covered only if an earlier block has found them")
 		if p.BuiltOn {

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/operators"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
@@ -64,6 +65,11 @@ func (t *registry) run(cmd *cobra.Command, tool func(operator) error) error {
 	if t.URL != "" {
 		return t.Call(cmd.Context(), func(c *target.Connection) error { return target.AsProblem(tool(c.Blocks())) })
 	}
+	return t.runLocally(cmd, func(o blockadmin.Operator, _ *config.Settings) error { return tool(o) })
+}
+
+// runLocally is like run, for a command without a URL.
+func (t *registry) runLocally(cmd *cobra.Command, tool func(blockadmin.Operator, *config.Settings) error) error {
 	settings, err := t.Settings.LoadWithoutURL()
 	if err != nil {
 		return err
@@ -72,7 +78,7 @@ func (t *registry) run(cmd *cobra.Command, tool func(operator) error) error {
 		o := blockadmin.Operator{Images: operators.Images(settings, store, nil, nil), Mirror: operators.Mirror(settings, store, nil)}
 		o.Images.By = local.SystemUser()
 		if cli.OnlyReads(cmd) {
-			return tool(o)
+			return tool(o, settings)
 		}
 		if o.Images.Audit, err = local.ImageAuditor(settings); err != nil {
 			return err
@@ -87,7 +93,7 @@ func (t *registry) run(cmd *cobra.Command, tool func(operator) error) error {
 		}
 		o.Search = search.New(store, search.Options{Wait: localSearchWait})
 		defer o.Search.Close()
-		return target.AsProblem(tool(o))
+		return target.AsProblem(tool(o, settings))
 	})
 }
 
@@ -152,6 +158,9 @@ func printList(w io.Writer, list *blockadmin.List) error {
 		covers := "all copies"
 		if e.BuiltOn {
 			covers = "built on it"
+		}
+		if e.Layers > 0 {
+			covers = cli.Plural(e.Layers, "layer")
 		}
 		if e.Incomplete {
 			covers += " (incomplete)"

@@ -73,20 +73,28 @@ func ReadLayer(ctx context.Context, blob io.Reader, size int64, limits Limits, a
 	r := layerReader{ctx: ctx, limits: limits, usage: Usage{Compressed: size}}
 	var accountErr error
 	layer, err := r.read(source, func() error { accountErr = account(r.usage); return accountErr })
+	if err == nil || accountErr != nil {
+		return layer, err
+	}
+	return nil, r.explain(source, err)
+}
+
+// explain returns the cause of a failed read from source.
+func (r *layerReader) explain(source *checkedReader, err error) error {
 	_, isRefusal := errors.AsType[Refusal](err)
 	switch {
-	case err == nil, isRefusal, accountErr != nil:
-		return layer, err
-	case ctx.Err() != nil:
-		return nil, ctx.Err()
+	case isRefusal:
+		return err
+	case r.ctx.Err() != nil:
+		return r.ctx.Err()
 	case source.err != nil:
-		return nil, source.err
+		return source.err
 	case errors.Is(err, errTooLong):
-		return nil, r.usage.refuseUnpacked()
+		return r.usage.refuseUnpacked()
 	case errors.Is(err, zstd.ErrWindowSizeExceeded), errors.Is(err, zstd.ErrDecoderSizeExceeded):
-		return nil, refuse("it needs a zstd window of more than %s", humanize.IBytes(uint64(limits.Window)))
+		return refuse("it needs a zstd window of more than %s", humanize.IBytes(uint64(r.limits.Window)))
 	}
-	return nil, refuse("it is damaged, or is not a tar archive that is plain or compressed with gzip or zstd (%v)", err)
+	return refuse("it is damaged, or is not a tar archive that is plain or compressed with gzip or zstd (%v)", err)
 }
 
 type layerReader struct {

@@ -8,4 +8,7 @@
 // fingerprint is a hash of the way in which an image was built, or of an artifact's content. It
 // recognizes copies and builds whenever and however they arrive, even if the blocked image has been
 // purged.
+//
+// A block of layers has blobs and their diff_ids as parts. It covers the manifests that list such a
+// blob or claim such a diff_id, and it also refuses the blobs to clients.
 package denylist

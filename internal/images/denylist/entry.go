@@ -37,9 +37,9 @@ type Kind int
 // These are the kinds of entries. Only the first three are stored in db.BlocksList.
 const (
 	Cache    Kind = iota // keeps a repository, tag, manifest, or blob of an upstream out of the cache
-	Copies               // refuses an image and its copies in every repository
+	Copies               // refuses an image and its copies, or some layers, in every repository
 	BuiltOn              // refuses the images that extend an image in every repository
-	Followed             // refuses a manifest in one repository, because its source blocks it
+	Followed             // refuses a manifest or layer in one repository, because its source blocks it
 	Purged               // refuses a manifest or blob in one repository, because a newer copy of the registry has purged it
 )
 
@@ -114,9 +114,9 @@ func (e *Entry) Named() digest.Digest {
 	return digest.Digest(d)
 }
 
-// Digests returns all digests that the entry covers, without its fingerprints.
+// Digests returns all digests that the entry covers, without its fingerprints and layers.
 func (e *Entry) Digests() []digest.Digest {
-	digests := slices.DeleteFunc(slices.Clone(e.Parts), func(part digest.Digest) bool { return isFingerprint(part) || part == Incomplete })
+	digests := slices.DeleteFunc(slices.Clone(e.Parts), func(part digest.Digest) bool { return !isDigest(part) })
 	if own := cmp.Or(e.Named(), e.Digest); own != "" && !e.IsBuiltOn() {
 		return slices.Insert(digests, 0, own)
 	}
@@ -178,6 +178,13 @@ func (e *Entry) Refusal() *db.PolicyError {
 	if e.IsBuiltOn() {
 		refusal.Message += ", because of its base"
 	}
+	if e.IsOfLayers() {
+		refusal.Message += ", because of a layer"
+	}
+	return e.withReason(refusal)
+}
+
+func (e *Entry) withReason(refusal *db.PolicyError) *db.PolicyError {
 	if e.Reason != "" {
 		refusal.Message += ": " + scan.CleanText(e.Reason) // Clients print control characters unchanged.
 	}

@@ -46,14 +46,16 @@ const (
 	basePrefix = "base-v1:" // followed by the hashes of the layers and of the commands
 )
 
-// prefixHash is the hash of the first items of a list.
-type prefixHash [16]byte
+// shortHash is the first half of a SHA-256 hash.
+type shortHash [16]byte
 
 // noCommands stands for the commands of an image without a history.
-var noCommands prefixHash
+var noCommands shortHash
 
-func isFingerprint(part digest.Digest) bool {
-	return strings.HasPrefix(string(part), copyPrefix) || strings.HasPrefix(string(part), basePrefix)
+// isDigest reports whether a part names a manifest or a configuration.
+func isDigest(part digest.Digest) bool {
+	isPrefix := func(prefix string) bool { return strings.HasPrefix(string(part), prefix) }
+	return part != Incomplete && !slices.ContainsFunc([]string{copyPrefix, basePrefix, layerPrefix, diffIDPrefix}, isPrefix)
 }
 
 // signatureTypes are parts of the media types of signatures and attestations.
@@ -66,9 +68,7 @@ func ArtifactFingerprint(doc *db.Document) digest.Digest {
 	isSignature := func(layer v1.Descriptor) bool {
 		return slices.ContainsFunc(signatureTypes, func(t string) bool { return strings.Contains(layer.MediaType, t) })
 	}
-	hasContent := func(layer v1.Descriptor) bool {
-		return layer.Size > 0 && layer.Digest != v1.DescriptorEmptyJSON.Digest && layer.Digest != emptyGzipLayer && !slices.Contains(emptyLayers, layer.Digest)
-	}
+	hasContent := func(layer v1.Descriptor) bool { return layer.Size > 0 && !IsEmptyLayer(layer.Digest) }
 	if doc.Subject != "" || slices.ContainsFunc(doc.Layers, isSignature) || !slices.ContainsFunc(doc.Layers, hasContent) {
 		return ""
 	}
@@ -106,12 +106,12 @@ func (b *Build) BaseFingerprint() digest.Digest {
 }
 
 // prefixHashes returns a hash of each prefix of a list, from the shortest to the whole list.
-func prefixHashes[T ~string](list []T) []prefixHash {
-	hashes := make([]prefixHash, len(list))
+func prefixHashes[T ~string](list []T) []shortHash {
+	hashes := make([]shortHash, len(list))
 	h := sha256.New()
 	for i, item := range list {
 		fmt.Fprintf(h, "%d %s", len(item), item)
-		hashes[i] = prefixHash(h.Sum(nil))
+		hashes[i] = shortHash(h.Sum(nil))
 	}
 	return hashes
 }
@@ -120,23 +120,29 @@ func prefixHashes[T ~string](list []T) []prefixHash {
 // it can be cached by the digest of the configuration.
 type Fingerprints struct {
 	asCopy           digest.Digest
-	layers, commands []prefixHash
+	layers, commands []shortHash // of each prefix
+	diffIDs          []shortHash // of each layer
 }
 
 // Fingerprints hashes the Build.
 func (b *Build) Fingerprints() *Fingerprints {
-	return &Fingerprints{asCopy: b.CopyFingerprint(), layers: prefixHashes(b.DiffIDs), commands: prefixHashes(b.Commands)}
+	f := &Fingerprints{asCopy: b.CopyFingerprint(), layers: prefixHashes(b.DiffIDs), commands: prefixHashes(b.Commands)}
+	f.diffIDs = make([]shortHash, len(b.DiffIDs))
+	for i, id := range b.DiffIDs {
+		f.diffIDs[i] = hashOfDiffID(id)
+	}
+	return f
 }
 
 // Size estimates the bytes that f takes in a cache.
 func (f *Fingerprints) Size() int {
 	const overhead = 300
-	return overhead + len(prefixHash{})*(len(f.layers)+len(f.commands))
+	return overhead + len(shortHash{})*(len(f.layers)+len(f.commands)+len(f.diffIDs))
 }
 
 // base is a BaseFingerprint without the hash of its layers.
 type base struct {
-	commands prefixHash
+	commands shortHash
 	entry    *Entry
 }
 
@@ -149,23 +155,26 @@ func (l *List) addFingerprints(e *Entry) {
 		if !isBase {
 			continue
 		}
-		const size = len(prefixHash{})
+		const size = len(shortHash{})
 		if hashes, err := hex.DecodeString(digits); err == nil && len(hashes) == 2*size {
-			layers := prefixHash(hashes[:size])
-			l.bases[layers] = append(l.bases[layers], base{prefixHash(hashes[size:]), e})
+			layers := shortHash(hashes[:size])
+			l.bases[layers] = append(l.bases[layers], base{shortHash(hashes[size:]), e})
 		}
 	}
 }
 
 // HasFingerprints reports whether an entry can cover a manifest whose digests it does not name.
-func (l *List) HasFingerprints() bool { return l != nil && len(l.copies)+len(l.bases) > 0 }
+func (l *List) HasFingerprints() bool { return l != nil && (l.needsConfigs() || len(l.layers) > 0) }
 
-// matching returns the entries of which an image is a copy, and then those whose base it extends.
-// An image extends a base if it begins with the base's layers and commands, and has more of either.
-// If one of them has no history, only further layers count.
+func (l *List) needsConfigs() bool { return len(l.copies)+len(l.bases)+len(l.diffIDs) > 0 }
+
+// matching returns the entries of which an image is a copy, and then those whose diff_id it claims
+// or whose base it extends. An image extends a base if it begins with the base's layers and
+// commands, and has more of either. If one of them has no history, only further layers count.
 func (l *List) matching(f *Fingerprints) []*Entry {
 	entries := slices.Clone(l.copies[f.asCopy])
 	for i, layers := range f.layers {
+		entries = append(entries, l.diffIDs[f.diffIDs[i]]...)
 		hasMoreLayers := i+1 < len(f.layers)
 		for _, base := range l.bases[layers] {
 			last := slices.Index(f.commands, base.commands)

@@ -115,7 +115,7 @@ func (j Judge) byFingerprints(ctx context.Context, p Place, id identity, doc *db
 			return entries, nil
 		}
 	}
-	if l.HasFingerprints() && doc.Config != nil && doc.Config.Digest != v1.DescriptorEmptyJSON.Digest {
+	if l.needsConfigs() && doc.Config != nil && doc.Config.Digest != v1.DescriptorEmptyJSON.Digest {
 		f, err := j.Source.Fingerprints(ctx, p.Repository, *doc.Config)
 		if f == nil { // The configuration may arrive or be repaired later.
 			return nil, err

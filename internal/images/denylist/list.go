@@ -19,7 +19,9 @@ type List struct {
 	algorithms        map[digest.Algorithm]bool  // of the digests in byDigest
 	cacheRepositories map[string]bool            // those that an entry of the kind Cache names
 	copies            map[digest.Digest][]*Entry // by fingerprint
-	bases             map[prefixHash][]base      // by the hash of their layers
+	bases             map[shortHash][]base       // by the hash of their layers
+	layers            map[digest.Digest][]*Entry // by blocked blob
+	diffIDs           map[shortHash][]*Entry
 
 	// unlisted caches the manifests that no entry covers anywhere, by digest or by fingerprint. It
 	// saves reading and parsing them for each pull.
@@ -33,7 +35,8 @@ const maxUnlisted = 100_000
 func New(entries ...Entry) *List {
 	l := &List{
 		entries: slices.Clone(entries), byName: make(map[string]*Entry), byDigest: make(map[digest.Digest][]*Entry), algorithms: make(map[digest.Algorithm]bool),
-		cacheRepositories: make(map[string]bool), copies: make(map[digest.Digest][]*Entry), bases: make(map[prefixHash][]base),
+		cacheRepositories: make(map[string]bool), copies: make(map[digest.Digest][]*Entry), bases: make(map[shortHash][]base),
+		layers: make(map[digest.Digest][]*Entry), diffIDs: make(map[shortHash][]*Entry),
 	}
 	l.unlisted.Capacity = maxUnlisted
 	for i := range l.entries {
@@ -61,6 +64,7 @@ func (l *List) add(e *Entry) {
 		}
 	}
 	l.addFingerprints(e)
+	l.addLayers(e)
 }
 
 // With returns a List that also has further entries.
@@ -95,7 +99,8 @@ func (l *List) PlaceOf(repository string, m *db.Manifest) Place {
 	return Place{Repository: repository, IsCached: m.Origin != "" || cmp.Or(l, empty).cacheRepositories[repository]}
 }
 
-func (e *Entry) appliesAt(p Place) bool {
+// AppliesAt reports whether the entry can cover anything at a place.
+func (e *Entry) AppliesAt(p Place) bool {
 	if e.IsOfCache() {
 		return p.IsCached
 	}
@@ -106,12 +111,18 @@ func (e *Entry) appliesAt(p Place) bool {
 type identity struct {
 	digests []digest.Digest // of the manifest itself, one for each algorithm
 	config  digest.Digest
+	layers  []digest.Digest // the blobs that it lists, if an entry blocks them
 }
 
 func (l *List) identify(m *db.Manifest, doc *db.Document) identity {
 	id := identity{digests: l.DigestsOf(m)}
 	if doc.Config != nil {
 		id.config = doc.Config.Digest
+	}
+	for _, r := range doc.References {
+		if l.layers[r.Digest] != nil {
+			id.layers = append(id.layers, r.Digest)
+		}
 	}
 	return id
 }
@@ -128,14 +139,14 @@ func (l *List) DigestsOf(m *db.Manifest) []digest.Digest {
 	return digests
 }
 
-// naming returns the entries that cover the place's repository or tag, a manifest's digest, or its
-// configuration.
+// naming returns the entries that cover the place's repository or tag, a manifest's digest, its
+// configuration, or one of its layers.
 func (l *List) naming(p Place, id identity) (entries []*Entry) {
 	if l.IsEmpty() {
 		return nil
 	}
 	add := func(e *Entry) {
-		if e != nil && e.appliesAt(p) && !slices.Contains(entries, e) {
+		if e != nil && e.AppliesAt(p) && !slices.Contains(entries, e) {
 			entries = append(entries, e)
 		}
 	}
@@ -150,6 +161,11 @@ func (l *List) naming(p Place, id identity) (entries []*Entry) {
 	}
 	for _, e := range l.byDigest[id.config] {
 		if e.IsRegistryWide() { // For the other kinds, the digest names a blob.
+			add(e)
+		}
+	}
+	for _, d := range id.layers {
+		for _, e := range l.layers[d] {
 			add(e)
 		}
 	}
@@ -179,7 +195,7 @@ func (l *List) isUnlisted(d digest.Digest) bool {
 // noteIfUnlisted takes a manifest that neither a fingerprint nor its platforms can get refused.
 func (l *List) noteIfUnlisted(id identity) {
 	isListed := func(d digest.Digest) bool { return l.byDigest[d] != nil }
-	if !isListed(id.config) && !slices.ContainsFunc(id.digests, isListed) {
+	if len(id.layers) == 0 && !isListed(id.config) && !slices.ContainsFunc(id.digests, isListed) {
 		// The digest may be a part of a request's URL, which the cache must not retain.
 		l.unlisted.Put(digest.Digest(strings.Clone(string(id.digests[0]))), struct{}{}, 1)
 	}

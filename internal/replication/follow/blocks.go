@@ -80,14 +80,15 @@ func (f *Follower) copyBlocks(ctx context.Context) (failures []difference) {
 // copyBlocksOf asks the source about one repository, for which this registry holds some blocks.
 func (f *Follower) copyBlocksOf(ctx context.Context, repository string, held []images.FollowedBlock) error {
 	type key struct {
-		digest digest.Digest
-		entry  string
+		digest  digest.Digest
+		entry   string
+		isLayer bool
 	}
 	var entries []string
 	known := make(map[key]time.Time)
 	for _, b := range held {
 		entries = append(entries, b.Entry)
-		known[key{b.Digest, b.Entry}] = b.Since
+		known[key{b.Digest, b.Entry, b.IsLayer}] = b.Since
 	}
 	slices.Sort(entries)
 	answer, err := f.source.blocks(ctx, f.sourceName(repository), slices.Compact(entries))
@@ -96,7 +97,7 @@ func (f *Follower) copyBlocksOf(ctx context.Context, repository string, held []i
 	}
 	var adopted, lifted []images.FollowedBlock
 	for _, b := range answer.Blocked {
-		if since, isKnown := known[key{b.Digest, b.Entry}]; !isKnown || since.Before(b.Since) {
+		if since, isKnown := known[key{b.Digest, b.Entry, b.IsLayer}]; !isKnown || since.Before(b.Since) {
 			adopted = append(adopted, images.FollowedBlock{SourceBlock: b, Repository: repository, Source: f.opt.Name})
 		}
 		delete(answer.Lifted, b.Entry)

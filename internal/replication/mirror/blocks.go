@@ -39,7 +39,11 @@ func (m *Mirror) blockedBlob(ctx context.Context, repository string, d digest.Di
 	if err != nil {
 		return err
 	}
-	return denylist.Check(l.OfBlob(m.placeOf(repository, ""), d))
+	place := m.placeOf(repository, "")
+	if e := l.OfLayer(place, d); e != nil {
+		return e.LayerRefusal()
+	}
+	return denylist.Check(l.OfBlob(place, d))
 }
 
 // blockedManifest is like blocked, for all digests of a manifest. A manifest that is blocked only

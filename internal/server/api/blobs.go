@@ -29,6 +29,9 @@ const partsKey = "parts"
 // getBlob sends a blob or ranges of it (OCI distribution specification, "Pulling blobs"; RFC 9110,
 // 14).
 func (c *call) getBlob() error {
+	if err := c.checkBlob(c.digest); err != nil {
+		return err
+	}
 	ctx := c.r.Context()
 	if c.w.head { // Clients ask before they push a blob.
 		ctx = kv.ReadEagerly(ctx)
@@ -87,6 +90,15 @@ func (c *call) getBlob() error {
 		c.event(Event{Action: ActionPull, Digest: c.digest, Size: b.Size, MediaType: blobType, Blob: true})
 	}
 	c.recordBlobPull(err == nil)
+	return err
+}
+
+// checkBlob applies Options.CheckBlob.
+func (c *call) checkBlob(d digest.Digest) error {
+	err := c.h.opt.CheckBlob(c.r.Context(), c.route.name, d)
+	if err != nil && c.w.head {
+		return newProblem(http.StatusNotFound, codeBlobUnknown, sentence(err), c.detail())
+	}
 	return err
 }
 
@@ -252,6 +264,9 @@ func (c *call) mount() (done bool, err error) {
 	}
 	if err := c.setDigest(c.query.Get("mount")); err != nil {
 		return false, err
+	}
+	if c.checkBlob(c.digest) != nil {
+		return false, nil // The client's upload gets the reason.
 	}
 	from := c.mountFrom()
 	if from == "" {

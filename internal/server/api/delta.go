@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
@@ -54,6 +55,9 @@ func (c *call) checkDeltaLogin() error {
 func (c *call) deltaBlobs() (base, target *images.Blob, err error) {
 	baseDigest, err := parseDigest(c.route.base)
 	if err != nil {
+		return nil, nil, err
+	}
+	if err := cmp.Or(c.checkBlob(c.digest), c.checkBlob(baseDigest)); err != nil {
 		return nil, nil, err
 	}
 	target, err = c.lookUpBlob(c.digest)

@@ -85,6 +85,9 @@ type Options struct {
 	Deltas bool
 	// CheckUpload can refuse an upload to a repository before the client sends any data.
 	CheckUpload func(ctx context.Context, repository string) error
+	// CheckBlob can refuse the download, upload, or mount of a blob. A refused HEAD request gets
+	// 404, so that a client that pushes goes on to the upload, whose answer can show the reason.
+	CheckBlob func(ctx context.Context, repository string, d digest.Digest) error
 	// CheckPull is called for each GET or HEAD of an existing manifest, and refuses the request by
 	// returning an error. It can return a *Refusal to ask the client to log in, or a *Hold.
 	CheckPull func(r *http.Request, p Pull) error
@@ -157,6 +160,9 @@ func (o *Options) fill() {
 	}
 	if o.CheckUpload == nil {
 		o.CheckUpload = func(context.Context, string) error { return nil }
+	}
+	if o.CheckBlob == nil {
+		o.CheckBlob = func(context.Context, string, digest.Digest) error { return nil }
 	}
 	if o.CheckPull == nil {
 		o.CheckPull = func(*http.Request, Pull) error { return nil }

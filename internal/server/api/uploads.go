@@ -34,6 +34,9 @@ func (c *call) startUpload() error {
 		if err := c.setDigest(c.query.Get("digest")); err != nil {
 			return err
 		}
+		if err := c.checkBlob(c.digest); err != nil {
+			return err
+		}
 		// The request is a monolithic upload if it has a body, or if the digest is that of the
 		// empty blob. Otherwise the client will send the blob later with a PUT.
 		if c.r.ContentLength != 0 || c.digest == c.digest.Algorithm().FromBytes(nil) {
@@ -181,6 +184,10 @@ func (c *call) finishUpload(id string, a digest.Algorithm) error {
 		return newProblem(http.StatusBadRequest, codeDigestInvalid, "missing digest: add digest=… to the query", c.detail())
 	}
 	if err := c.setDigest(c.query.Get("digest")); err != nil {
+		return err
+	}
+	if err := c.checkBlob(c.digest); err != nil {
+		_ = c.h.store.CancelUpload(c.change(), c.route.name, id) // Otherwise, the upload expires.
 		return err
 	}
 	offset, length := int64(-1), int64(-1)

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 
+	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -58,6 +59,14 @@ func (h *Registry) checkDenylist(r *http.Request, p api.Pull) error {
 		return hiddenManifest{block.Refusal()}
 	}
 	return block.Refusal()
+}
+
+// checkLayer implements api.Options.CheckBlob.
+func (h *Registry) checkLayer(ctx context.Context, repository string, d digest.Digest) error {
+	if block := h.Images.Denylist(ctx).OfLayer(denylist.Place{Repository: h.storedName(repository)}, d); block != nil {
+		return block.LayerRefusal()
+	}
+	return nil
 }
 
 // judgeFor returns the judge of a pull. In the cache, it fetches an image's configuration, which

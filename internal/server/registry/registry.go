@@ -217,6 +217,7 @@ func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger)
 		Followable:        followable{h.Images, h},
 		Deltas:            c.HTTP.Deltas,
 		CheckUpload:       h.checkUpload,
+		CheckBlob:         h.checkLayer,
 		CheckPull:         h.manifestChecks(log),
 		Host:              parts.publicURL,
 		Unavailable:       unavailable,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -183,6 +184,33 @@ func (h *Handler) placeOf(repository, tag string) denylist.Place {
 // blockOf returns the entry that refuses an image, which may be deleted, or nil.
 func (h *Handler) blockOf(ctx context.Context, image imageRef) (*denylist.Entry, error) {
 	return h.judge(ctx).OfDigest(ctx, h.placeOf(image.repository, image.tag), image.digest)
+}
+
+// withoutBlockedLayers keeps the pages from reading a blocked layer.
+type withoutBlockedLayers struct {
+	Images
+	store *images.Store
+}
+
+func (w withoutBlockedLayers) Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
+	if err := w.check(ctx, repository, d); err != nil {
+		return nil, err
+	}
+	return w.Images.Blob(ctx, repository, d)
+}
+
+func (w withoutBlockedLayers) check(ctx context.Context, repository string, d digest.Digest) error {
+	if block := w.store.Denylist(ctx).OfLayer(denylist.Place{Repository: repository}, d); block != nil {
+		return blockedLayer{block.LayerRefusal()}
+	}
+	return nil
+}
+
+// blockedLayer is a refusal with status 403. That of other rules is 409.
+type blockedLayer struct{ error }
+
+func (e blockedLayer) Unwrap() []error {
+	return []error{route.NewProblem(http.StatusForbidden, e.Error()), images.ErrBlocked}
 }
 
 // noticeFor returns the notice for an image that is blocked or has a blocked platform, or nil.

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/shell"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/rootfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
@@ -77,6 +79,14 @@ type HiddenFile struct {
 	Layer    int    `json:"layer"`    // the position of the layer that has the file, from 0
 	By       int    `json:"by"`       // the position of the layer that hides it
 	Replaced bool   `json:"replaced"` // the final file system has the path
+}
+
+// BlockCommand returns the command that blocks a listed file, or "" if its path needs escapes.
+func (v *FilesPage) BlockCommand(layer int, path string) string {
+	if strings.Contains(path, `\`) {
+		return ""
+	}
+	return fmt.Sprintf("elliptics-registry block add %s@%s --file %s --dry-run", v.Repository, v.Label(layer).Digest, shell.Word(path))
 }
 
 // maxLargest limits the lists of the largest files and directories.

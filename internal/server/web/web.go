@@ -220,6 +220,8 @@ func New(opt Options) *Handler {
 	if opt.PublicPath == nil {
 		opt.PublicPath = func(*http.Request) string { return "" }
 	}
+	unblocked := withoutBlockedLayers{opt.Images, opt.Mirror.Store}
+	opt.Images = unblocked
 	opt.Commands.Freeing = new(ctxlock.New())
 	h := &Handler{opt: opt, readers: newReaders(), copies: semaphore.NewWeighted(maxConcurrentCopies), cleanupStep: cleanupStep}
 	h.versions.Capacity = maxVersions
@@ -230,7 +232,7 @@ func New(opt Options) *Handler {
 	})
 	h.inspector = inspect.New(inspect.Options{
 		Images: opt.Images, Scans: opt.Scans, Trust: opt.Trust, Now: opt.Now, Logger: opt.Logger,
-		IsCached: func(repository string) bool { return isCached(opt.Mirror.Cache, repository) },
+		IsCached: func(repository string) bool { return isCached(opt.Mirror.Cache, repository) }, CheckLayer: unblocked.check,
 	})
 	h.reports = reports.New(reports.Options{
 		Images: opt.Images, Usage: opt.Usage, Collector: opt.Collector, Forecast: opt.PullRules.Forecast, Now: opt.Now,

@@ -30,6 +30,8 @@ type Options struct {
 	Logger *slog.Logger
 	// IsCached reports whether a repository belongs to the pull-through cache.
 	IsCached func(repository string) bool
+	// CheckLayer fails for a blocked layer, whose content may still be in the Inspector's caches.
+	CheckLayer func(ctx context.Context, repository string, d digest.Digest) error
 }
 
 // Inspector reads pushed content within limits on memory. It is safe for concurrent use.

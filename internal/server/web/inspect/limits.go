@@ -53,6 +53,8 @@ func WhyUnreadable(err error) string {
 	// pulled.
 	case errors.Is(err, images.ErrBlobUnknown):
 		return "it is not stored in this registry"
+	case errors.Is(err, images.ErrBlocked):
+		return "it is blocked"
 	case errors.Is(err, images.ErrManifestUnknown):
 		return "it refers to another image, which is not stored in this repository"
 	case errors.Is(err, images.ErrBucketUnavailable):
@@ -66,7 +68,7 @@ func WhyUnreadable(err error) string {
 // LogStorageFailure logs an error from reading a blob. It skips expected errors, such as invalid
 // content, a missing blob, a busy registry, or a canceled request.
 func (in *Inspector) LogStorageFailure(err error, repository string, d digest.Digest) {
-	explained := []error{images.ErrBlobUnknown, images.ErrManifestUnknown, route.ErrBusy, signatures.ErrBusy, context.Canceled}
+	explained := []error{images.ErrBlobUnknown, images.ErrBlocked, images.ErrManifestUnknown, route.ErrBusy, signatures.ErrBusy, context.Canceled}
 	if err != nil && !isPermanent(err) && !slices.ContainsFunc(explained, func(e error) bool { return errors.Is(err, e) }) {
 		in.opt.Logger.Warn("cannot read a blob for a page", "repository", repository, "digest", d, "error", err)
 	}

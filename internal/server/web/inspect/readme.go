@@ -111,6 +111,9 @@ func (in *Inspector) Readme(ctx context.Context, repository string, d digest.Dig
 	if file.kind == noReadme {
 		return Readme{}, nil
 	}
+	if err := in.opt.CheckLayer(ctx, repository, file.digest); err != nil {
+		return Readme{}, err
+	}
 	key := readmeKey{repository, file}
 	if readme, ok := in.readmes.Get(key); ok {
 		return readme, nil
