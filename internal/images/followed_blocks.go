@@ -40,7 +40,13 @@ type SourceBlocks struct {
 	// Lifted says when each entry was lifted, among those that the follower has asked about. An
 	// entry that is merely absent is left out, because the source may have lost it.
 	Lifted map[string]time.Time `json:"lifted,omitempty"`
-	// Incomplete means that a manifest could not be judged, so the follower must ask again.
+	// Purged holds the manifests and blobs that were purged from the repository.
+	Purged []SourceBlock `json:"purged,omitempty"`
+	// Present holds the digests that the repository has, among those that the follower has asked
+	// about. Only this ends a purge, because the source may have lost its record.
+	Present []digest.Digest `json:"present,omitempty"`
+	// Incomplete means that a manifest could not be judged, or that a purge is running. The
+	// follower must then ask again.
 	Incomplete bool `json:"incomplete,omitempty"`
 }
 
@@ -151,8 +157,8 @@ func (s *Store) ChangeFollowedBlocks(ctx context.Context, adopted, lifted []Foll
 	return s.changeDenylist(ctx, db.FollowedBlocksList, entries)
 }
 
-// DenylistVersion returns a text that changes with the denylist. It is "" if nothing is blocked,
-// and nothing is known to have been lifted.
+// DenylistVersion returns a text that changes with the denylist, and with each purge. It is "" if
+// nothing is blocked or purged, and nothing is known to have been lifted.
 func (s *Store) DenylistVersion(ctx context.Context) (string, error) {
 	version := fmt.Sprint(s.denylist.withheld.Load().Entries())
 	isEmpty := s.denylist.withheld.Load().IsEmpty()
@@ -166,6 +172,14 @@ func (s *Store) DenylistVersion(ctx context.Context) (string, error) {
 			version += fmt.Sprint(name, list.Checksum(), list.Damaged())
 		}
 	}
+	purges, err := s.records.SalvageList(ctx, db.PurgedList)
+	if err != nil {
+		return "", err
+	}
+	if purges.Len() > 0 {
+		isEmpty = false
+		version += fmt.Sprint(db.PurgedList, purges.Checksum())
+	}
 	if isEmpty {
 		return "", nil
 	}
@@ -173,7 +187,8 @@ func (s *Store) DenylistVersion(ctx context.Context) (string, error) {
 }
 
 // BlocksForFollower names the blocked manifests and layers that a repository has, or is known to
-// have had. It also says which of the asked entries were lifted.
+// have had, and its purges. asked holds the entries and the purged digests that the follower still
+// refuses, and the answer says which of them have ended.
 func (s *Store) BlocksForFollower(ctx context.Context, p denylist.Place, asked []string) (*SourceBlocks, error) {
 	l, err := s.StoredDenylist(ctx)
 	if err != nil {
@@ -201,6 +216,12 @@ func (s *Store) BlocksForFollower(ctx context.Context, p denylist.Place, asked [
 		return nil, err
 	}
 	answer.Blocked = append(answer.Blocked, layers...)
+	if err := s.addPurges(ctx, p.Repository, answer); err != nil {
+		return nil, err
+	}
+	if err := s.addPresent(ctx, p.Repository, asked, answer); err != nil {
+		return nil, err
+	}
 	answer.Lifted, err = s.liftedAmong(ctx, l, asked)
 	return answer, err
 }

@@ -1,7 +1,6 @@
 package follow
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -19,9 +18,9 @@ import (
 )
 
 // entriesPerRequest keeps the URL of a question about held blocks short.
-const entriesPerRequest = 100
+const entriesPerRequest = 50
 
-var errUnjudged = errors.New("the source cannot read some images at the moment; see its status")
+var errUnjudged = errors.New("the source is still purging, or cannot read some images; if this lasts, see its status")
 
 // blocksVersion changes whenever the source's answer about a repository's blocks may change what
 // this registry stores.
@@ -66,7 +65,11 @@ func (f *Follower) copyBlocks(ctx context.Context) (failures []difference) {
 		defer mu.Unlock()
 		// The status already reports a repository that the follower may no longer pull.
 		isHidden := slices.Contains([]int{http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound}, statusOf(err))
-		if !isHidden && len(failures) < maxItemFailures {
+		switch {
+		case isHidden, len(failures) >= maxItemFailures:
+		case errors.As(err, new(stillServedError)):
+			failures = append(failures, difference{kind: kindServed, name: r.name, message: err.Error()})
+		default:
 			failures = append(failures, difference{kind: kindUnfollowed, name: r.name, message: "cannot copy the source's blocks: " + err.Error()})
 		}
 		if isInterruption(ctx, err) {
@@ -87,6 +90,10 @@ func (f *Follower) copyBlocksOf(ctx context.Context, repository string, held []i
 	var entries []string
 	known := make(map[key]time.Time)
 	for _, b := range held {
+		if b.IsPurge() {
+			entries = append(entries, string(b.Digest))
+			continue
+		}
 		entries = append(entries, b.Entry)
 		known[key{b.Digest, b.Entry, b.IsLayer}] = b.Since
 	}
@@ -111,16 +118,26 @@ func (f *Follower) copyBlocksOf(ctx context.Context, repository string, held []i
 	if len(adopted)+len(lifted) > 0 {
 		f.opt.Logger.Info("the source's blocks have changed", "repository", repository, "blocked", len(adopted), "lifted", len(lifted))
 	}
-	if answer.Incomplete {
-		// Another entry may still cover a manifest that the source could not judge.
-		return cmp.Or(f.store.ChangeFollowedBlocks(ctx, adopted, nil), errUnjudged)
+	if answer.Incomplete { // Another entry may still cover a manifest that the source could not judge.
+		lifted = nil
 	}
-	return f.store.ChangeFollowedBlocks(ctx, adopted, lifted)
+	if err := f.store.ChangeFollowedBlocks(ctx, adopted, lifted); err != nil {
+		return err
+	}
+	if err := f.copyPurges(ctx, repository, held, answer); err != nil {
+		return err
+	}
+	if answer.Incomplete {
+		return errUnjudged
+	}
+	return nil
 }
 
-// blocks asks which manifests of a repository are blocked, and which of some entries were lifted.
+// blocks asks what a repository refuses or has purged, and which of some entries have ended.
 func (s *source) blocks(ctx context.Context, repository string, entries []string) (*images.SourceBlocks, error) {
 	all := &images.SourceBlocks{Lifted: make(map[string]time.Time)}
+	isInvalid := func(b images.SourceBlock) bool { return !b.IsValid() }
+	isInvalidPurge := func(b images.SourceBlock) bool { return !b.IsValid() || !b.IsPurge() }
 	for {
 		asked := entries[:min(len(entries), entriesPerRequest)]
 		entries = entries[len(asked):]
@@ -128,10 +145,12 @@ func (s *source) blocks(ctx context.Context, repository string, entries []string
 		if err := s.get(ctx, repository, "inventory", url.Values{"blocks": {strings.Join(asked, ",")}}, maxResponse, &answer); err != nil {
 			return nil, err
 		}
-		if answer.Blocked == nil || slices.ContainsFunc(answer.Blocked, func(b images.SourceBlock) bool { return !b.IsValid() }) {
+		if answer.Blocked == nil || slices.ContainsFunc(answer.Blocked, isInvalid) || slices.ContainsFunc(answer.Purged, isInvalidPurge) {
 			return nil, errMalformed
 		}
 		all.Blocked = answer.Blocked
+		all.Purged = answer.Purged
+		all.Present = append(all.Present, answer.Present...)
 		all.Incomplete = answer.Incomplete
 		maps.Copy(all.Lifted, answer.Lifted)
 		if len(entries) == 0 {

@@ -30,14 +30,15 @@ type difference struct {
 type kind string
 
 const (
-	kindUnmatched  kind = "unmatched"    // a configured repository or tag pattern matches nothing
-	kindUnlistable kind = "not listed"   // the source does not list the repositories of a configured pattern
-	kindUnfollowed kind = "not followed" // a repository cannot be compared
-	kindVanished   kind = "vanished"     // the source no longer offers a repository
-	kindFailed     kind = "failed"       // a tag or referrer cannot be copied
-	kindPaused     kind = "paused"       // a tag was changed locally
-	kindPurged     kind = "purged"       // a tag was deleted locally
-	kindRevoked    kind = "revoked"      // the source has deleted a signature, which stays here because Options.Deletions is off
+	kindUnmatched  kind = "unmatched"            // a configured repository or tag pattern matches nothing
+	kindUnlistable kind = "not listed"           // the source does not list the repositories of a configured pattern
+	kindUnfollowed kind = "not followed"         // a repository cannot be compared
+	kindVanished   kind = "vanished"             // the source no longer offers a repository
+	kindFailed     kind = "failed"               // a tag or referrer cannot be copied
+	kindPaused     kind = "paused"               // a tag was changed locally
+	kindPurged     kind = "purged"               // a tag was deleted locally
+	kindRevoked    kind = "revoked"              // the source has deleted a signature, which stays here because Options.Deletions is off
+	kindServed     kind = "purged at the source" // an image that is served here needs a layer that the source has purged
 	// kindExpired means that a local retention rule has deleted tags that the source still serves.
 	// It is reported once per repository rather than per tag, because retention keeps deleting
 	// further tags, and an operator would have to acknowledge each of them.
