@@ -8,6 +8,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/ociindex"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
@@ -199,14 +200,9 @@ func (j *judgment) platform(ctx context.Context, d digest.Digest) (*Entry, error
 // Platforms returns the manifests that an index lists, except for BuildKit's attestations.
 func Platforms(index *db.Document) (platforms []digest.Digest) {
 	for _, d := range index.Manifests {
-		if db.IsManifestType(d.MediaType) && !isListedAsAttestation(d) {
+		if db.IsManifestType(d.MediaType) && !ociindex.IsAttestation(d) {
 			platforms = append(platforms, d.Digest)
 		}
 	}
 	return platforms
-}
-
-// isListedAsAttestation also checks the platform, because runtimes ignore the annotation.
-func isListedAsAttestation(d v1.Descriptor) bool {
-	return d.Annotations["vnd.docker.reference.type"] == "attestation-manifest" && d.Platform != nil && d.Platform.OS == "unknown"
 }
