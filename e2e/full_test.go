@@ -138,7 +138,7 @@ var waysToEmpty = map[string]func(f *filler){
 	"repository rm": (*filler).removeAll,
 	"purge": func(f *filler) {
 		for _, d := range f.pushed {
-			f.tool("purge", "--yes", fillerRepo+"@"+d)
+			f.tool("purge", "--yes", "--keep-shared", fillerRepo+"@"+d)
 		}
 	},
 	"garbage-collect": func(f *filler) { // through a retention rule

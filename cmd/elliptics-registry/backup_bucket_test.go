@@ -262,12 +262,32 @@ func TestPurgeBackups(t *testing.T) {
 		return true
 	})
 	var report backupcmd.PurgeReport
-	site.JSON(0, purge+" --yes --backups", &report)
+	site.JSON(cli.StatusProblems, purge+" --yes --backups", &report)
 	require.True(t, report.Bucket.Versioned)
 	require.Empty(t, clitest.BlobObjects(t, fake.Client(t), "a password"))
 	require.Equal(t, []digest.Digest{digest.FromString("{}")}, report.Bucket.Kept)
 	require.Contains(t, fmt.Sprint(report.Bucket.Snapshots), status.Snapshot)
 	clitest.NewBucketSite(t, fake).Run(0, "restore s3://images/production --drill")
+
+	// A repetition deletes nothing, so it must list the versions.
+	repeat := func(status, httpStatus int, answer string) string {
+		fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+			if !r.URL.Query().Has("versions") {
+				return false
+			}
+			w.WriteHeader(httpStatus)
+			fmt.Fprint(w, answer)
+			return true
+		})
+		return site.Run(status, purge+" --yes --backups")
+	}
+	listing := func(kind string) string {
+		return fmt.Sprintf("<ListVersionsResult><%s><Key>a</Key><VersionId>1</VersionId></%[1]s></ListVersionsResult>", kind)
+	}
+	require.Contains(t, repeat(cli.StatusProblems, http.StatusOK, listing("Version")), "the bucket has versioning")
+	require.Contains(t, repeat(cli.StatusProblems, http.StatusForbidden, "<Error><Code>AccessDenied</Code></Error>"), "s3:ListBucketVersions")
+	repeat(0, http.StatusOK, listing("DeleteMarker"))
+	repeat(0, http.StatusNotImplemented, "<Error><Code>NotImplemented</Code></Error>")
 }
 
 func TestImportDistributionFromBucket(t *testing.T) {

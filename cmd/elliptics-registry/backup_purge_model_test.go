@@ -106,7 +106,7 @@ func (l *leak) spread() {
 
 // purge follows the command's advice until it succeeds.
 func (l *leak) purge(flags string) {
-	command := "purge --yes app@" + string(l.root.Digest) + flags
+	command := "purge --yes --keep-shared app@" + string(l.root.Digest) + flags
 	if l.staysReadable {
 		var report backupcmd.PurgeReport
 		l.JSON(cli.StatusProblems, command, &report)
@@ -172,7 +172,7 @@ func TestModelOfPurges(t *testing.T) {
 		case history < 5: // Only the snapshots then know the image's parts.
 			l.Run(0, "rm app:leak")
 			l.Run(0, "garbage-collect --now")
-			l.Run(0, "purge --yes --backups app@"+string(l.root.Digest))
+			l.Run(0, "purge --yes --keep-shared --backups app@"+string(l.root.Digest))
 			l.requireNotInBucket(fake, backedUp)
 			return
 		}
@@ -190,7 +190,7 @@ func TestModelOfPurges(t *testing.T) {
 		}
 		l.API().Pull("app", "clean", l.bystander)
 		if inTwoSteps {
-			l.Run(0, "purge --yes --backups app@"+string(l.root.Digest))
+			l.Run(0, "purge --yes --keep-shared --backups app@"+string(l.root.Digest))
 		}
 		l.requireNotInBucket(fake, backedUp)
 	})

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"fmt"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli/backupcmd"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -44,6 +47,8 @@ func TestImportSkipsPurgedContent(t *testing.T) {
 	run(0, "export", backup)
 	run(0, "rm", "app@"+sibling, "app:0.9")
 	require.Contains(t, run(cli.StatusUsage, "purge", "app@"+sibling[:19]), "would purge manifest app@"+sibling)
+	require.Contains(t, run(cli.StatusProblems, "purge", "--yes", "app@"+leaked), "app@"+sibling+" stays readable")
+	require.Contains(t, run(0, "purge", "--yes", "app@"+layer("a password")), "cannot be restored")
 	require.Contains(t, run(0, "purge", "--yes", "app@"+leaked), "backups")
 	run(0, "purge", "--yes", "app@"+attestation[:19])
 	run(0, "garbage-collect", "--now")
@@ -84,7 +89,85 @@ func TestPurgeOutwaitsAPin(t *testing.T) {
 	clitest.RunIn(t, dir, "rm", "after:1").ExpectError(t, cli.StatusProblems, "is being pushed")
 
 	r = clitest.RunIn(t, dir, "purge", "--yes", pinned)
-	require.Zero(t, r.Status, r)
+	require.Equal(t, cli.StatusProblems, r.Status, r)
 	require.Contains(t, r.Text(), "purged tag 1")
 	require.Contains(t, r.ErrOut, "may bring the image back")
+}
+
+// builtImage returns an image whose configuration has a diff_id and a command for each layer.
+func builtImage(user string, layers ...registrytest.Blob) registrytest.Manifest {
+	config := v1.Image{Config: v1.ImageConfig{User: user}}
+	for _, layer := range layers {
+		content := strings.TrimPrefix(string(layer.Content), "compressed ")
+		config.RootFS.DiffIDs = append(config.RootFS.DiffIDs, digest.FromString(content))
+		config.History = append(config.History, v1.History{CreatedBy: "COPY " + content})
+	}
+	return registrytest.NewManifest(registrytest.JSON(v1.MediaTypeImageConfig, config), layers...)
+}
+
+func TestPurgeFailsWhileAnImageHasALayer(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := clitest.NewSite(t, "")
+	s.Serve()
+	api, base := s.API(), registrytest.Layer("the base")
+	api.Push("base", builtImage("", base), "1")
+	api.Push("base", registrytest.BuildCache(base), "cache")
+	for i, c := range []struct {
+		reason string
+		other  func(secret registrytest.Blob) registrytest.Manifest
+	}{
+		{"is a copy", func(secret registrytest.Blob) registrytest.Manifest {
+			return builtImage("", base, registrytest.Layer("compressed "+string(secret.Content)))
+		}},
+		{"differs only in its settings", func(secret registrytest.Blob) registrytest.Manifest { return builtImage("anna", base, secret) }},
+		{"is built on the purged image", func(secret registrytest.Blob) registrytest.Manifest {
+			return builtImage("", base, secret, registrytest.Layer("more"))
+		}},
+		{"is a build cache", func(secret registrytest.Blob) registrytest.Manifest { return registrytest.BuildCache(base, secret) }},
+	} {
+		secret := registrytest.Layer(fmt.Sprint("password ", i))
+		leak := api.Push("app", builtImage("", base, secret), "leak")
+		other := api.Push("other", c.other(secret), "keeps")
+		purge := "purge --keep-shared app@" + string(leak.Digest)
+		for _, flag := range []string{" --dry-run", " --yes", " --yes"} { // The repetition has only the tombstone.
+			require.Contains(t, s.Run(cli.StatusProblems, purge+flag), "other:keeps "+c.reason)
+		}
+		s.Run(0, "purge --yes --keep-shared other@"+string(other.Digest))
+		s.Run(0, purge+" --yes")
+
+		var report backupcmd.PurgeReport
+		s.JSON(cli.StatusProblems, "purge --yes app@"+string(leak.Digest), &report)
+		require.False(t, report.Complete)
+		require.Len(t, report.Layers, 1)
+		require.Equal(t, base.Digest, report.Layers[0].Digest)
+		require.Equal(t, 2, report.Layers[0].Total)
+	}
+}
+
+func TestPurgeDestroysOnlyWhatItNames(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := clitest.NewSite(t, "")
+	s.Serve()
+	api, base := s.API(), registrytest.Layer("the base")
+	release := api.Push("app", builtImage("", base, registrytest.Layer("a release")), "1")
+	leak := api.Push("app", builtImage("", base, registrytest.Layer("a password")), "2")
+	s.Run(0, "rm app:1")
+	require.Contains(t, s.Run(0, "purge --yes --keep-shared app@"+string(leak.Digest)), " (deleted)")
+	s.Run(0, "undelete app:1")
+	api.Pull("app", "1", release)
+
+	platform := builtImage("", registrytest.Layer("a platform"))
+	deleted := api.Push("multi", registrytest.Index(platform, release), "1")
+	purged := api.Push("multi", registrytest.Index(platform), "2")
+	s.Run(0, "rm multi:1")
+	require.Contains(t, s.Run(cli.StatusProblems, "purge --yes multi@"+string(purged.Digest)), "the deleted index "+string(deleted.Digest))
+	s.Run(0, "undelete multi:1")
+	api.Pull("multi", "1", deleted)
+
+	s.Run(0, "rm app:1")
+	said := s.Run(cli.StatusProblems, "purge --yes app@"+string(base.Digest))
+	require.Contains(t, said, "(deleted) cannot be restored without this blob")
+	require.Contains(t, said, "  multi:1\n")
 }

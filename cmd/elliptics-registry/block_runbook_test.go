@@ -79,7 +79,7 @@ policy:
 	reconfigure(", except: [v1.4]", "")
 	require.Contains(t, run("lead", "undelete URL shop/base:v1.4").Failure(t), "INC-17")
 
-	statuses := []int{1, 0, 0} // After the first purge, the other copy is still readable.
+	statuses := []int{1, 1, 0} // The layer stays readable until the last purge.
 	for i, image := range slices.Concat(uses.Copies, uses.Descendants) {
 		s.Run(statuses[i], strings.Replace(steps[4][1], "shop/base@"+string(bad.Digest), image.Repository+"@"+string(image.Digest), 1))
 		require.Equal(t, http.StatusNotFound, pull(image.Repository, string(image.Digest)))

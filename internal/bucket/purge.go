@@ -2,6 +2,8 @@ package bucket
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -37,10 +39,13 @@ type Purged struct {
 	// Snapshots lists the snapshots that need a deleted blob, and so can no longer be restored in
 	// full.
 	Snapshots []layout.Name `json:"snapshots"`
-	// Versioned is true if the bucket has S3 versioning enabled, so that the deleted content still
-	// exists as noncurrent object versions.
+	// Versioned is true if the bucket has S3 versioning enabled, and a deleted blob still exists as
+	// a noncurrent version, even if an earlier purge has deleted it.
 	Versioned bool `json:"versioned,omitempty"`
 }
+
+// ErrVersionsUnknown means that Purge has finished its deletions, but cannot list the versions.
+var ErrVersionsUnknown = errors.New("the bucket may keep versions of the deleted blobs")
 
 // Purge deletes the objects of the selected blobs, unless the registry still has those blobs. The
 // text of a manifest stays in the snapshots until they expire.
@@ -60,12 +65,14 @@ func (b *Backup) Purge(ctx context.Context, request Purge) (done Purged, err err
 	}
 	slices.Sort(selected)
 	var keys []string
+	var absent []digest.Digest
 	for _, d := range slices.Compact(selected) {
 		objects, err := b.bucket.ObjectsOf(ctx, d)
 		if err != nil {
 			return done, err
 		}
 		if len(objects) == 0 {
+			absent = append(absent, d)
 			continue
 		}
 		switch kept, err := b.store.KnowsBlob(ctx, d); {
@@ -81,7 +88,8 @@ func (b *Backup) Purge(ctx context.Context, request Purge) (done Purged, err err
 		}
 	}
 	if len(keys) == 0 {
-		return done, nil
+		done.Versioned, err = b.hasVersions(ctx, absent)
+		return done, err
 	}
 	done.Snapshots, err = b.snapshotsWith(ctx, h, func(m *layout.Manifest) bool {
 		return slices.ContainsFunc(m.Blobs, func(d digest.Digest) bool { return slices.Contains(done.Blobs, d) })
@@ -92,9 +100,31 @@ func (b *Backup) Purge(ctx context.Context, request Purge) (done Purged, err err
 	if request.DryRun {
 		return done, nil
 	}
-	err = b.destroy(ctx, keys)
+	if err := b.destroy(ctx, keys); err != nil {
+		return done, err
+	}
 	done.Versioned = s3.KeepsVersions(b.bucket.Client)
+	if !done.Versioned {
+		done.Versioned, err = b.hasVersions(ctx, slices.Concat(done.Blobs, absent))
+	}
 	return done, err
+}
+
+// hasVersions reports whether the bucket has a version of a blob that the registry lacks.
+func (b *Backup) hasVersions(ctx context.Context, blobs []digest.Digest) (bool, error) {
+	for _, d := range blobs {
+		found, err := b.bucket.HasVersionsOf(ctx, d)
+		if err != nil {
+			return false, fmt.Errorf("%w: %w", ErrVersionsUnknown, err)
+		}
+		if !found {
+			continue
+		}
+		if kept, err := b.store.KnowsBlob(ctx, d); err != nil || !kept {
+			return err == nil, err
+		}
+	}
+	return false, nil
 }
 
 // destroy deletes the objects of blobs. It first condemns them, so that no later snapshot relies on

@@ -11,6 +11,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 )
 
@@ -24,6 +25,22 @@ const (
 
 // ErrConfigTooLarge means that ReadBuild does not examine a configuration.
 var ErrConfigTooLarge = errors.New("the image's configuration is too large")
+
+// StoredBuild reads the configuration of a live or restorable manifest. The result is empty if that
+// is missing, damaged, or not that of an image.
+func (s *Store) StoredBuild(ctx context.Context, repository string, doc *db.Document) (build *denylist.Build, _ error) {
+	if doc.Config == nil {
+		return new(denylist.Build), nil
+	}
+	config, err := s.BlobEvenIfDeleted(ctx, repository, doc.Config.Digest)
+	if err == nil {
+		build, err = ReadBuild(ctx, config)
+	}
+	if errors.Is(err, ErrBlobUnknown) || errors.Is(err, ErrConfigTooLarge) || isDestroyed(err) {
+		return new(denylist.Build), nil
+	}
+	return build, err
+}
 
 // ReadBuild reads the configuration of an image. The result is empty if the configuration is
 // invalid.

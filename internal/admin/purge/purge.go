@@ -65,9 +65,11 @@ func Run(ctx context.Context, store *images.Store, request gc.Purge, opt Options
 	purged, bucketErr := fromBucket(ctx, opt, inBucket)
 	done.Bucket = &purged
 	switch {
+	case errors.Is(bucketErr, bucket.ErrVersionsUnknown):
+		return done, bucketErr
 	case bucketErr != nil:
 		return done, fmt.Errorf("%w: %w", ErrBucketFailed, bucketErr)
-	case isUnknown && len(purged.Blobs) > 0:
+	case isUnknown && (len(purged.Blobs) > 0 || purged.Versioned):
 		return done, nil
 	}
 	return done, err

@@ -83,3 +83,11 @@ func (b *Bucket) ObjectsOf(ctx context.Context, d digest.Digest) (objects []s3.O
 	})
 	return objects, err
 }
+
+// HasVersionsOf reports whether the bucket stores a blob, even if only as a noncurrent version.
+func (b *Bucket) HasVersionsOf(ctx context.Context, d digest.Digest) (bool, error) {
+	if db.ValidateDigest(d) != nil {
+		return false, nil
+	}
+	return s3.HasVersions(ctx, b.Client, blobPrefix(d))
+}

@@ -44,6 +44,12 @@ type PurgeReport struct {
 	Attachments []digest.Digest `json:"attachments,omitempty"`
 	// Remaining lists the manifests and layers of the image that stay readable in the registry.
 	Remaining []gc.Remaining `json:"remaining,omitempty"`
+	// Layers names the other images that have each layer.
+	Layers []purge.SharedLayer `json:"layers,omitempty"`
+	// Broken lists deleted images that cannot be restored without the purged blob.
+	Broken []purge.Image `json:"broken,omitempty"`
+	// Unsearched lists the repositories that may have further copies.
+	Unsearched []string `json:"unsearched,omitempty"`
 	// DistributionFiles lists the files of the replaced Distribution registry that hold the image.
 	DistributionFiles []string `json:"distribution_files,omitempty"`
 	// Uploads lists the repository's unfinished uploads, which may hold a copy of a layer.
@@ -83,7 +89,7 @@ func Purge() *cobra.Command {
 	var flags local.Flags
 	var report cli.ReportFlags
 	var consent cli.Consent
-	var backups bool
+	var scope purgeScope
 	cmd := &cobra.Command{
 		Use:   "purge REPOSITORY@DIGEST",
 		Short: "Remove a manifest or a blob immediately and permanently",
@@ -91,14 +97,17 @@ func Purge() *cobra.Command {
 secret that was pushed by mistake.
 
 Purging a manifest also removes its tags, each platform that no tag or other index keeps,
-the attachments of these manifests, and their blobs. Layers that other images share are
-kept, and listed with up to ` + strconv.Itoa(gc.MaxSharing) + ` other repositories that have them. To purge a part of an
-existing image or index, remove that image or index first.
+the attachments of these manifests, and their blobs. Layers that other live or deleted
+images share are kept, and listed with up to ` + strconv.Itoa(purge.MaxImages) + ` of those images. To purge a part of an
+existing image or index, remove that image or index first. The purge of a blob names the
+deleted images that can no longer be restored.
 
-If the image or one of its platforms stays readable under another tag or index, in another
-repository, or in the files of a replaced Distribution registry, the command names the
-place, and exits with status 1. Remove it there, and repeat the command. Repeating it also
-finishes an interrupted purge.
+While a layer stays readable in any repository, in the files of a replaced Distribution
+registry, or with --backups as an old version in the bucket, the command names the place,
+and exits with status 1. Remove it there, and repeat the command. Repeating it also
+finishes an interrupted purge. --keep-shared accepts the layers of other images, such as a
+base, but never a copy, an image that is built on the purged one, or a layer that only
+build caches have.
 
 The registry's bucket keeps the blobs for bucket.history. --backups deletes them there
 too, even if the registry no longer has them, and names the snapshots that lose images.
@@ -135,7 +144,7 @@ can keep running, but running downloads of the blob fail. The bytes stay on disk
 				local.WarnBeforeRemoval(cmd, store, want)
 				tool := &bucketTool{cmd, settings, s, store, &report}
 				return local.WithAudit(settings, consent.IsPreview(), local.AuditRecord(access.ActionPurge, want), func() error {
-					err := runPurge(tool, request, backups)
+					err := runPurge(tool, request, scope)
 					if errors.Is(err, errStaysReadable) && !consent.Yes && !consent.IsDryRun() {
 						return nil // The preview then fails for lack of --yes.
 					}
@@ -146,26 +155,26 @@ can keep running, but running downloads of the blob fail. The bytes stay on disk
 	}
 	flags.AddWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
-	cmd.Flags().BoolVar(&backups, "backups", false, "also delete the blobs from the registry's bucket")
+	cmd.Flags().BoolVar(&scope.backups, "backups", false, "also delete the blobs from the registry's bucket")
+	cmd.Flags().BoolVar(&scope.keepShared, "keep-shared", false, "succeed although other images, such as a base, keep some layers")
 	consent.Attach(cmd, "remove it; this cannot be undone", "nothing was removed; to purge it, add --yes, which cannot be undone")
 	return cmd
 }
 
 var errStaysReadable = errors.New("the content stays readable")
 
-func runPurge(t *bucketTool, request gc.Purge, backups bool) (err error) {
+type purgeScope struct{ backups, keepShared bool }
+
+func runPurge(t *bucketTool, request gc.Purge, scope purgeScope) (err error) {
 	var report PurgeReport
 	opt := purge.Options{Removed: func(done gc.Purged) {
 		report = newPurgeReport(request, done)
 		printPurged(t.text(), &report)
-		if done.UnfinishedPush {
-			cli.PrintWarning(t.cmd, "a push of this manifest has not ended; if it is still running, it may bring the image back, so check in a minute that the image is gone")
-		}
 		if done.Manifest || len(done.Gone) > 0 {
 			printBytesOnDisk(t)
 		}
 	}}
-	if backups { // Find mistakes in the settings before anything is removed.
+	if scope.backups { // Find mistakes in the settings before anything is removed.
 		opt.Backup, err = t.backup()
 		if err != nil {
 			return err
@@ -179,8 +188,20 @@ func runPurge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 	if errors.Is(err, purge.ErrNotStarted) {
 		return cli.ProblemsError{Err: fmt.Errorf("%w, or omit --backups", err)}
 	}
+	if errors.Is(err, bucket.ErrVersionsUnknown) {
+		err = cli.ProblemsError{Err: err}
+	}
 	if done.Registry.Manifest || len(done.Registry.Blobs) > 0 {
-		err = errors.Join(err, findLeftovers(t, request, &report))
+		searchErr := findHolders(t, request, done.Registry, &report)
+		err = errors.Join(err, searchErr, findLeftovers(t, request, &report, scope))
+	} else if inUse, ok := errors.AsType[*images.InUseError](err); ok && inUse.Digest == request.Digest {
+		err = errors.Join(err, findHolders(t, request, done.Registry, &report))
+	}
+	if report.UnfinishedPush {
+		err = errors.Join(err, staysReadable("if its unfinished push is still running, which may bring the image back; repeat the command in a minute"))
+	}
+	if done.Bucket != nil && done.Bucket.Versioned {
+		err = errors.Join(err, staysReadable("because "+local.VersioningWarning+", and repeat the command"))
 	}
 	report.Complete = err == nil
 	report.Bucket = done.Bucket
@@ -214,9 +235,53 @@ func newPurgeReport(request gc.Purge, done gc.Purged) PurgeReport {
 	return report
 }
 
+func staysReadable(how string) error {
+	return cli.ProblemsError{Err: fmt.Errorf("%w %s", errStaysReadable, how)}
+}
+
+// findHolders adds the other images with a part of the content to a report, and prints them. It
+// fails with errStaysReadable if the search is incomplete.
+func findHolders(t *bucketTool, request gc.Purge, done gc.Purged, report *PurgeReport) error {
+	h, err := purge.FindHolders(t.cmd.Context(), t.store, request, done)
+	if err != nil {
+		return err
+	}
+	report.Remaining = slices.Concat(report.Remaining, h.Remaining)
+	report.Layers = h.Layers
+	report.Broken = h.Broken
+	report.Unsearched = h.Unsearched
+	for _, layer := range h.Layers {
+		fmt.Fprintf(t.text(), "%s stays in %s:\n", layer.Digest, cli.Plural(layer.Total, "image"))
+		for _, image := range layer.Images {
+			fmt.Fprintf(t.text(), "  %s\n", image)
+		}
+	}
+	if len(h.Layers) > 0 {
+		fmt.Fprintln(t.text(), `to stop all downloads of a leaked file, run "block add IMAGE --file PATH" on an image that has it`)
+	}
+	for _, image := range h.Broken {
+		fmt.Fprintf(t.text(), "%s cannot be restored without this blob\n", image)
+	}
+	switch {
+	case h.IsCatalogDamaged:
+		return staysReadable(`if a repository that the damaged catalog has lost has a copy; run "repair", and repeat the command`)
+	case len(h.Unsearched) > 0:
+		return staysReadable("if there is a copy in " + firstOf(h.Unsearched) + `, which cannot be searched; see "status", and repeat the command`)
+	}
+	return nil
+}
+
+// firstOf names the first of some places, and counts the others.
+func firstOf(places []string) string {
+	if len(places) == 1 {
+		return places[0]
+	}
+	return places[0] + " and " + cli.Plural(len(places)-1, "other place")
+}
+
 // findLeftovers adds the unfinished uploads and Distribution's files to a report, and prints them.
 // It fails with errStaysReadable if a part of the image stays readable there, or in the registry.
-func findLeftovers(t *bucketTool, request gc.Purge, report *PurgeReport) error {
+func findLeftovers(t *bucketTool, request gc.Purge, report *PurgeReport, scope purgeScope) error {
 	uploads, err := gc.New(t.store, gc.Options{}).UnfinishedUploads(t.cmd.Context())
 	if err != nil {
 		cli.PrintWarning(t.cmd, "cannot list the unfinished uploads, which may hold a copy of a layer: "+err.Error())
@@ -242,14 +307,14 @@ func findLeftovers(t *bucketTool, request gc.Purge, report *PurgeReport) error {
 		fmt.Fprintf(t.text(), "%s stays readable: it is a file of Distribution, which the registry never changes\n", file)
 		places = append(places, file)
 	}
-	if len(places) == 0 {
-		return nil
+	switch {
+	case len(places) > 0:
+		return staysReadable("in " + firstOf(places) + "; purge or delete it there, and repeat the command")
+	case len(report.Layers) > 0 && !scope.keepShared:
+		return staysReadable("in other images, which share " + cli.Plural(len(report.Layers), "layer") +
+			"; purge those images too, or add --keep-shared if these layers hold nothing that must go")
 	}
-	where := places[0]
-	if len(places) > 1 {
-		where += " and " + cli.Plural(len(places)-1, "other place")
-	}
-	return cli.ProblemsError{Err: fmt.Errorf("%w in %s; purge or delete it there, and repeat the command", errStaysReadable, where)}
+	return nil
 }
 
 // ownContent returns the purged manifests, and the purged blobs that no other image shares.
@@ -278,9 +343,6 @@ func printBucketPurged(t *bucketTool, done *bucket.Purged, dryRun bool) {
 	}
 	for _, d := range done.Blobs {
 		fmt.Fprintf(t.text(), "%s blob %s from the bucket\n", verb, d)
-	}
-	if done.Versioned {
-		fmt.Fprintln(t.cmd.ErrOrStderr(), "warning:", local.VersioningWarning)
 	}
 	for _, d := range done.Kept {
 		fmt.Fprintf(t.text(), "kept blob %s in the bucket, because the registry still has it\n", d)

@@ -11,7 +11,7 @@ import (
 
 // A mode is the reason for a removal. No mode removes an object that a push in progress or an
 // existing user needs (db.User.Keeps). The modes differ in what they keep for an undelete, and in
-// whether running downloads can finish. Only purging erases a deleted image that is running.
+// whether running downloads can finish. Only a purge erases a deleted image that is running.
 type mode int
 
 const (
@@ -24,8 +24,10 @@ const (
 	immediateWithExpired
 	// freeingQuota is like immediateWithExpired, but keeps what other repositories can restore.
 	freeingQuota
-	// purging keeps nothing for an undelete.
+	// purging keeps nothing for an undelete, because the operator has named the blob.
 	purging
+	// purgingImage is like purging, but keeps what the other deleted images need.
+	purgingImage
 	// evicting keeps everything that a client has pushed, because upstream cannot provide it again.
 	evicting
 	// evictingNow is like evicting, but skips the trash.
@@ -48,6 +50,11 @@ func (r *collection) keeps(ctx context.Context, o db.Object, user db.User) (bool
 	switch {
 	case !user.IsDeleted():
 		return user.Keeps(), nil
+	case r.mode == purgingImage && user.Kind == db.LinkUser:
+		u, err := r.findUses(ctx, db.Object{Repository: user.Name, Digest: o.Digest})
+		return u.isKeeperDeleted, err
+	case r.mode == purgingImage:
+		return true, nil
 	case user.Kind == db.LinkUser:
 		keepsDeletedLinks := r.mode.evicts() || r.mode == freeingQuota
 		return keepsDeletedLinks && r.db.RestorableUntil(user.Record).After(r.now), nil

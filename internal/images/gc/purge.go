@@ -38,7 +38,10 @@ type Purged struct {
 	// Attachments lists the referrers of the purged manifests, and the manifests of their attached
 	// tags, which were purged with them.
 	Attachments []digest.Digest
-	// Remaining lists the places where a part of the target stays readable.
+	// Parts describes each purged manifest, including those of earlier attempts.
+	Parts map[digest.Digest]Parts
+	// Remaining lists the kept platforms and attachments, and the links of other repositories that
+	// serve a blob without an image. Package purge finds the other images with a part.
 	Remaining []Remaining
 	// Blobs lists the blobs removed from the repository: the requested blob, or the blobs that only
 	// the purged manifests used.
@@ -69,9 +72,10 @@ type SharedBlob struct {
 const MaxSharing = 100
 
 // Purge removes a blob or a manifest from every group. With a manifest, it also removes the
-// platforms, attachments, and blobs that nothing else needs. There is no grace period: nothing can
-// be restored, and running downloads of the removed blobs fail. Every group must answer. Repeating
-// a purge removes what an interruption, or a user that has since been deleted, made it keep.
+// platforms, attachments, and blobs that no other live or restorable image needs. There is no grace
+// period: nothing can be restored, and running downloads of the removed blobs fail. Every group
+// must answer. Repeating a purge removes what an interruption, or a user that has since been
+// erased, made it keep.
 //
 // Purge fails with *InUseError while the target is referenced, with *PolicyError if one of its tags
 // is immutable, and with ErrManifestUnknown if the repository has no such manifest or blob.
@@ -105,7 +109,7 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 	p.gate = c.images.Gate(permit.Actor{Way: permit.Purge, Name: request.By})
 	err = p.manifestOrBlob(ctx, request.Digest)
 	if err == nil || errors.Is(err, ErrPushInProgress) {
-		err = errors.Join(err, p.findCopies(ctx))
+		err = errors.Join(err, p.findLinks(ctx))
 	}
 	return p.result, err
 }
@@ -137,11 +141,16 @@ func (p *purge) manifest(ctx context.Context, d digest.Digest, deleteIt manifest
 		if !p.mode.mayErase(rec) {
 			return ErrPushed
 		}
-		references, err := p.images.StoredReferences(ctx, d, rec)
+		doc, err := p.db.Document(ctx, d, rec)
 		if err != nil {
 			return err
 		}
-		parts = partsOf(references)
+		parts = partsOf(doc.References)
+		if p.mode == purging {
+			if err := p.identify(ctx, doc, parts); err != nil {
+				return err
+			}
+		}
 		return p.eraseManifest(ctx, d, rec, parts, deleteIt)
 	})
 	if err != nil {

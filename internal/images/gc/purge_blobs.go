@@ -46,6 +46,11 @@ func (p *purge) blob(ctx context.Context, d digest.Digest) (keeper string, err e
 	if err := p.reschedule(ctx, link); err != nil {
 		return "", err
 	}
+	if p.mode == purgingImage { // An undelete also needs a link that is already a tombstone.
+		if u, err := p.findUses(ctx, objectOf(link)); err != nil || u.isKeeperDeleted {
+			return u.keeper, err
+		}
+	}
 	keeper, err = p.unlink(ctx, link)
 	if err != nil {
 		return keeper, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -16,6 +17,27 @@ import (
 type Parts struct {
 	Blobs    []digest.Digest `json:"blobs,omitempty"`
 	Children []digest.Digest `json:"children,omitempty"` // manifests or, in a BuildKit cache, blobs
+	// DiffIDs has the diff_id that the configuration claims for each layer.
+	DiffIDs map[digest.Digest]digest.Digest `json:"diff_ids,omitempty"`
+	// Fingerprints identify the copies and descendants, as the parts of a block do.
+	Fingerprints []digest.Digest `json:"fingerprints,omitempty"`
+}
+
+// identify adds what finds the image's copies once its configuration is gone.
+func (p *purge) identify(ctx context.Context, doc *db.Document, parts *Parts) error {
+	build, err := p.images.StoredBuild(ctx, p.repository, doc)
+	if err != nil {
+		return err
+	}
+	parts.DiffIDs = make(map[digest.Digest]digest.Digest)
+	for i, id := range build.DiffIDs[:min(len(build.DiffIDs), len(doc.Layers))] {
+		if db.ValidateDigest(id) == nil {
+			parts.DiffIDs[doc.Layers[i].Digest] = id
+		}
+	}
+	all := []digest.Digest{denylist.ArtifactFingerprint(doc), build.CopyFingerprint(), build.BaseFingerprint()}
+	parts.Fingerprints = slices.DeleteFunc(all, func(f digest.Digest) bool { return f == "" })
+	return nil
 }
 
 func partsOf(references []db.Reference) *Parts {
@@ -111,6 +133,7 @@ func (p *imagePurge) partsOfErased(d digest.Digest, rec *format.Record) *Parts {
 // image purges the dependents of the erased manifest d, and then the blobs of all these manifests.
 func (p *imagePurge) image(ctx context.Context, d digest.Digest, parts *Parts) error {
 	p.result.Manifest = true
+	p.result.Parts = make(map[digest.Digest]Parts)
 	if err := p.add(ctx, d, parts); err != nil {
 		return err
 	}
@@ -130,12 +153,14 @@ func (p *imagePurge) image(ctx context.Context, d digest.Digest, parts *Parts) e
 			p.result.Remaining = append(p.result.Remaining, Remaining{Repository: p.repository, Digest: m.digest, Reason: m.kept})
 		}
 	}
+	p.mode = purgingImage
 	return p.blobs(ctx, p.layers)
 }
 
 // add notes the blobs and the dependents of an erased manifest, and marks it as purged.
 func (p *imagePurge) add(ctx context.Context, d digest.Digest, parts *Parts) error {
 	p.purged[d] = true
+	p.result.Parts[d] = *parts
 	for _, tag := range images.AttachedTags(d) {
 		p.ignoredTags[tag] = true
 	}
@@ -198,6 +223,11 @@ func (p *imagePurge) purgeDependent(ctx context.Context, m dependent) (kept stri
 		if holder != "" {
 			return p.explainHolder(m, rec, holder), nil
 		}
+		if m.isPlatform {
+			if kept, err := p.keptByDeletedIndex(ctx, m.digest); kept != "" || err != nil {
+				return kept, err
+			}
+		}
 		parts, err = p.manifest(ctx, m.digest, p.deleteDependent)
 		if isRefusal(err) {
 			return err.Error(), nil
@@ -215,6 +245,23 @@ func (p *imagePurge) purgeDependent(ctx context.Context, m dependent) (kept stri
 		p.result.Attachments = append(p.result.Attachments, m.digest)
 	}
 	return "", p.add(ctx, m.digest, parts)
+}
+
+// keptByDeletedIndex returns the value for the field kept if an undelete needs a platform.
+func (p *imagePurge) keptByDeletedIndex(ctx context.Context, d digest.Digest) (string, error) {
+	users, err := p.db.Users(ctx, db.AllGroups, db.Object{Repository: p.repository, Digest: d})
+	if err != nil {
+		return "", err
+	}
+	for user, err := range users.Read(ctx, p.purged) {
+		if err != nil {
+			return "", err
+		}
+		if user.Kind == db.ManifestUser && user.IsDeleted() {
+			return "the deleted index " + user.Name + " lists it", nil
+		}
+	}
+	return "", nil
 }
 
 // addIfBlob handles an index's entry that is not a stored manifest. BuildKit lists blobs there.
