@@ -45,10 +45,13 @@ func (h *Handler) checkTeamChange(r *route.Request, action, team string) (*teams
 		return nil, record, err
 	}
 	t := current.Find(record.Team)
+	mayManage := r.Viewer.MayManageTeam(current.Teams()[record.Team])
 	switch {
 	case needsAdmin && !r.Viewer.MayManageAccounts():
 		err = h.denyInPerson(r, record, "Creating or removing a team requires the admin permission, and a password or a sign-in instead of a token.", "teams")
-	case !r.Viewer.MayManageTeam(current.Teams()[record.Team]):
+	case !mayManage && r.Viewer.IsInPerson():
+		err = h.denyInPerson(r, record, "Only its leads and administrators can change a team, and you are neither.", "team/"+record.Team)
+	case !mayManage:
 		err = h.denyInPerson(r, record, errNotLead.Message, "team/"+record.Team)
 	case r.Viewer.WhyNoRelease != "" && !isUrgent:
 		err = r.Deny(record, r.Viewer.WhyNoRelease)
