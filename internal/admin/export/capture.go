@@ -234,23 +234,28 @@ func (c *capture) repository(ctx context.Context, name string) error {
 			}
 		}
 	}
-	firstTag := len(entries)
+	var tagEntries []ocilayout.Entry
 	for _, t := range tags {
 		// Add the tags from oldest to newest, because an import expects that order.
 		if e := r.found[t.Digest]; e != nil {
 			e := *e
 			e.Tag = t.name
-			entries = append(entries, e)
+			tagEntries = append(tagEntries, e)
 		}
 	}
+	kept, err := r.withoutUnpullable(ctx, tagEntries)
+	if err != nil {
+		return err
+	}
+	entries = append(entries, kept...)
 	if len(entries) == 0 {
 		return nil
 	}
 	c.mu.Lock()
 	c.names = append(c.names, name)
-	c.tagged[name] = entries[firstTag:]
+	c.tagged[name] = kept
 	c.mu.Unlock()
-	c.count(func(n *ExportCounts) { n.Tags += len(tags); n.Manifests += manifests })
+	c.count(func(n *ExportCounts) { n.Tags += len(tags) - len(tagEntries) + len(kept); n.Manifests += manifests })
 	return c.layouts.Index(name, entries)
 }
 

@@ -94,7 +94,7 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	return c.checkCachedTags(name, manifests, missing, incomplete)
+	return c.findUnpullable(name, manifests, missing, incomplete)
 }
 
 // copyBlob writes a blob to the OCI layout of the named repository. If a file with that blob has
