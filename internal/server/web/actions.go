@@ -309,11 +309,14 @@ func (h *Handler) undelete(r *route.Request) (*route.Page, error) {
 	return h.restored(r, target, repository, restored, len(skipped) > 0).WithResult(result), nil
 }
 
+// maxRestored exceeds maxSelected, because one row of the page Deleted has all tags of its image.
+const maxRestored = 2000
+
 // restoration returns the images and tags that a form selects for restoring. A form that selects no
 // image and no tag restores the entire repository.
 func (h *Handler) restoration(ctx context.Context, repository string, form url.Values) (list []images.Undelete, err error) {
-	if len(form["digest"])+len(form["tag"]) > maxSelected {
-		return nil, route.NewProblem(http.StatusBadRequest, "At most "+strconv.Itoa(maxSelected)+" tags can be restored at a time.")
+	if len(form["digest"])+len(form["tag"]) > maxRestored {
+		return nil, route.BadRequest(`At most %d tags can be restored at a time. For more, use the command "undelete".`, maxRestored)
 	}
 	for _, d := range form["digest"] {
 		list = append(list, images.Undelete{Repository: repository, Digest: digest.Digest(d)})

@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
@@ -25,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
@@ -319,6 +321,22 @@ func (s *site) restoreAll() {
 		}
 		status, _, body := s.post("/ui/undelete", values)
 		require.Equal(s.t, http.StatusSeeOther, status, body)
+	}
+}
+
+func TestImageWithManyTagsIsRestored(t *testing.T) {
+	longtest.Skip(t)
+	s := newSite(t)
+	var tags []string
+	for i := range maxSelected + 20 {
+		tags = append(tags, fmt.Sprint(i))
+	}
+	image := s.build("layer", tags...)
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), s.images, "app", image.Digest, "ci"))
+	s.view("/ui/deleted", new(any)) // A request for JSON waits for the list.
+	s.restoreAll()
+	for _, tag := range tags {
+		s.requireTag("app", tag, image.Digest)
 	}
 }
 
