@@ -94,3 +94,18 @@ func TestHeadingsSort(t *testing.T) {
 		require.Contains(t, body, `aria-sort="`+test.direction, test)
 	}
 }
+
+func TestOrderByTagPutsCommitsLastAndKeepsTheCommand(t *testing.T) {
+	s := newSite(t)
+	for _, tag := range []string{"1.9", "1.10", "9f3a1c2", "1.2"} {
+		s.build(tag, tag)
+	}
+	var v RepositoryPage
+	s.view("/ui/repository/app?sort=version", &v)
+	var tags []string
+	for _, l := range v.Images {
+		tags = append(tags, l.Tag)
+	}
+	require.Equal(t, []string{"1.10", "1.9", "1.2", "9f3a1c2"}, tags)
+	require.Regexp(t, `app:1\.2$`, v.Command)
+}

@@ -158,7 +158,9 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 	v.Matches = len(tags)
 	from := r.PageIndex() * pageSize
 	if v.Sort == "version" {
-		first(tags, from+pageSize, func(a, b images.TagEntry) int { return v.directed(images.CompareVersions(b.Name, a.Name)) })
+		first(tags, from+pageSize, func(a, b images.TagEntry) int {
+			return cmp.Or(commitsLast(a.Name, b.Name), v.directed(images.CompareVersions(b.Name, a.Name)))
+		})
 	} else {
 		first(tags, from+pageSize, func(a, b images.TagEntry) int { return v.directed(b.Set.Compare(a.Set)) })
 	}
@@ -180,13 +182,9 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 		v.Bytes, v.Partial = &lines[0].Bytes, lines[0].Partial
 	}
 	if len(v.Images) > 0 {
-		candidates := v.Images // preceded by the tag that the filter names, or else by "latest"
-		if i := slices.IndexFunc(tags, func(t images.TagEntry) bool { return t.Name == cmp.Or(v.Search, "latest") }); i >= 0 {
-			preferred, err := h.tagLines(r.Context(), r.Viewer, name, tags[i:i+1], signatures)
-			if err != nil {
-				return nil, err
-			}
-			candidates = slices.Concat(preferred, v.Images)
+		candidates, err := h.commandCandidates(r, v, tags, signatures)
+		if err != nil {
+			return nil, err
 		}
 		newest := representative(candidates)
 		v.IsRefused = newest.IsRefused()
