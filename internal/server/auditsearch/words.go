@@ -46,7 +46,7 @@ func parseWords(texts []string) (list words) {
 		if isLabel {
 			continue
 		}
-		// Members and rules write an issuer's group as group:ISSUER:NAME, and sign-ins omit the prefix.
+		// Rules write an issuer's group as group:ISSUER:NAME, and sign-ins omit the prefix.
 		if group, ok := strings.CutPrefix(text, "group:"); ok && strings.Contains(group, ":") {
 			text = group
 		}

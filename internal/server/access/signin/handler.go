@@ -236,7 +236,7 @@ type storageError struct{ error }
 
 func (e storageError) Unwrap() error { return e.error }
 
-// fail shows an error to the user, and offers to repeat the sign-in. The details go only to the log.
+// fail shows an error, and offers to repeat the sign-in. The details go only to the log.
 func (h *Handler) fail(w http.ResponseWriter, r *http.Request, flow pending, err error) {
 	p, status := h.offer(flow), http.StatusForbidden
 	switch {
