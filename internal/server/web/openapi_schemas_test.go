@@ -37,6 +37,7 @@ const (
 var schemaNames = map[string]string{
 	"blockadmin.Entry":    "RegistryWideBlock",
 	"blockadmin.Image":    "CoveredImage",
+	"blockadmin.Layer":    "BlockedLayer",
 	"blockadmin.Lifted":   "LiftedBlocks",
 	"blockadmin.Plan":     "BlockPlan",
 	"bucket.Difference":   "BucketDifference",
