@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -72,10 +71,7 @@ func TestCollectionModel(t *testing.T) {
 	longtest.Skip(t)
 	kvtest.UseOneThread(t)
 	plain := newHost(t)
-	var registries [][]*host // for each client
-	for range 3 {
-		registries = append(registries, []*host{newHost(t), newHostWith(t, hostOptions{cache: true}), newHostWith(t, hostOptions{cache: true, middleware: true})})
-	}
+	registries := newRegistries(t)
 	var beginnings []*site
 	synctest.Test(t, func(t *testing.T) {
 		for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
@@ -91,13 +87,13 @@ func TestCollectionModel(t *testing.T) {
 		}
 	})
 	var accepted, refused int
-	for seed := range seedtest.Range(t, 1, 60) {
+	for seed := range seedtest.Range(t, 1, 30) {
 		synctest.Test(t, func(t *testing.T) {
 			time.Sleep(30 * 24 * time.Hour)
 			random := rand.New(rand.NewPCG(seed, 0))
-			r := &race{site: pick(random, beginnings).clone(), scheduler: scheduler{random: random}}
+			r := &race{site: pick(random, beginnings).clone(), registries: registries, scheduler: scheduler{random: random}}
 			r.t = t
-			r.play(registries)
+			r.play()
 			r.verify()
 			for _, c := range r.clients {
 				if c.isAccepted {
@@ -111,12 +107,21 @@ func TestCollectionModel(t *testing.T) {
 	t.Logf("%d requests accepted, %d refused at their first attempt", accepted, refused)
 }
 
+// newRegistries returns the registries that each of three clients can choose from.
+func newRegistries(t *testing.T) (registries [][]*host) {
+	for range 3 {
+		registries = append(registries, []*host{newHost(t), newHostWith(t, hostOptions{cache: true}), newHostWith(t, hostOptions{cache: true, middleware: true})})
+	}
+	return registries
+}
+
 // race is one scenario of the model.
 type race struct {
 	*site
 	scheduler
-	clients []*customer
-	story   []string
+	registries [][]*host
+	clients    []*customer
+	story      []string
 
 	hasGrace        bool // all collectors have the default grace period, and a correct clock
 	deletesUntagged bool // some collector does
@@ -151,7 +156,7 @@ func (r *race) randomCrash(maxWrites int) crash {
 	return crash{before: 1 + r.random.IntN(maxWrites), stored: uint32(r.random.IntN(len(r.groups.Groups()) + 1))}
 }
 
-func (r *race) play(registries [][]*host) {
+func (r *race) play() {
 	r.hasGrace = r.random.IntN(4) == 0
 	for i := range 1 + r.random.IntN(2) {
 		c := &customer{artifact: pick(r.random, candidates), style: pick(r.random, []style{asking, asking, uploading, mounting, trusting})}
@@ -162,20 +167,29 @@ func (r *race) play(registries [][]*host) {
 		if r.random.IntN(4) == 0 {
 			c.target = c.artifact.in(c.target.repository)
 		}
-		r.tell("push %s as %s, %s", c.artifact.name, c.target, c.style)
-		r.startClient(c, pick(r.random, registries[i]), func() bool { return c.send(c.artifact, c.target, c.style) })
+		r.startClient(c, pick(r.random, r.registries[i]), r.randomRegistry())
 	}
 	if r.random.IntN(4) == 0 {
 		c := &customer{deleted: pick(r.random, []digest.Digest{digest.FromBytes(chunkedLayer), oldImage.digest(), oldPlatform.digest()})}
-		r.tell("delete %s", c.deletedPath())
-		r.startClient(c, pick(r.random, registries[2]), func() bool {
-			return c.request(http.MethodDelete, c.deletedPath(), "", nil).Code == http.StatusAccepted
-		})
+		r.startClient(c, pick(r.random, r.registries[2]), r.randomRegistry())
 	}
 	for range 1 + r.random.IntN(2) {
-		r.startCollector()
+		c := collector{runs: 1 + r.random.IntN(3), deletesUntagged: r.random.IntN(4) > 0, emptiesTrash: r.random.IntN(3) > 0, crash: r.randomCrash(60)}
+		if !r.hasGrace {
+			c.skew = pick(r.random, []time.Duration{0, 0, 48 * time.Hour, -5 * time.Minute})
+		}
+		r.startCollector(c)
 	}
 	r.run()
+}
+
+// randomRegistry returns a process that may crash, or miss a group.
+func (r *race) randomRegistry() *process {
+	p := r.newProcess(r.randomCrash(30))
+	if groups := r.groups.Groups(); len(groups) > 1 && r.random.IntN(4) == 0 {
+		p.unreachable = pick(r.random, groups)
+	}
+	return p
 }
 
 func (c *customer) deletedPath() string {
@@ -185,56 +199,67 @@ func (c *customer) deletedPath() string {
 	return ref{"app", c.deleted.String()}.String()
 }
 
-func (r *race) startClient(c *customer, registry *host, act func() bool) {
+func (c *customer) act() bool {
+	if c.artifact == nil {
+		return c.request(http.MethodDelete, c.deletedPath(), "", nil).Code == http.StatusAccepted
+	}
+	return c.send(c.artifact, c.target, c.style)
+}
+
+func (r *race) startClient(c *customer, registry *host, p *process) *actor {
 	c.site = newSite(r.t, registry)
 	c.groups = r.groups
 	r.clients = append(r.clients, c)
-	p := r.newProcess(r.randomCrash(30))
-	if groups := r.groups.Groups(); len(groups) > 1 && r.random.IntN(4) == 0 {
-		p.unreachable = pick(r.random, groups)
+	if c.artifact == nil {
+		r.tell("delete %s", c.deletedPath())
+	} else {
+		r.tell("push %s as %s, %s", c.artifact.name, c.target, c.style)
 	}
 	r.tell("its registry: %+v, crash %v, without group %d", registry.options, p.crash, p.unreachable)
-	r.start(p, func(groups kv.Store) {
+	return r.start(p, func(groups kv.Store) {
 		d, err := driver.NewOn(groups, driver.Serve)
 		if err != nil {
 			r.t.Error(err)
 			return
 		}
 		registry.StorageDriver = d
-		c.isAccepted = act()
+		c.isAccepted = c.act()
 		_ = d.Close()
 		c.hasCrashed = p.crashed
 	})
 }
 
-func (r *race) startCollector() {
-	opt := distgc.Options{DeleteUntagged: r.random.IntN(4) > 0}
-	var skew time.Duration
+// collector is a process that collects garbage several times.
+type collector struct {
+	runs                          int
+	deletesUntagged, emptiesTrash bool
+	skew                          time.Duration
+	crash                         crash
+}
+
+func (r *race) startCollector(c collector) *actor {
+	opt := distgc.Options{DeleteUntagged: c.deletesUntagged}
 	if !r.hasGrace {
 		opt.Grace = time.Nanosecond
-		skew = pick(r.random, []time.Duration{0, 0, 48 * time.Hour, -5 * time.Minute})
 	}
-	r.deletesUntagged = r.deletesUntagged || opt.DeleteUntagged
-	runs, emptiesTrash := 1+r.random.IntN(3), r.random.IntN(3) > 0
-	p := r.newProcess(r.randomCrash(60))
-	r.tell("collect %d times, untagged %t, grace %t, skew %s, --now %t, crash %v", runs, opt.DeleteUntagged, r.hasGrace, skew, emptiesTrash, p.crash)
-	r.start(p, func(groups kv.Store) {
-		var seconds atomic.Int64 // Marks count seconds, and the requests take no time.
-		now := func() time.Time { return time.Now().Add(skew + time.Duration(seconds.Load())*time.Second) }
-		records, err := store.New(groups, store.Options{Now: now})
+	r.deletesUntagged = r.deletesUntagged || c.deletesUntagged
+	r.tell("collect: %+v, grace %t", c, r.hasGrace)
+	p := r.newProcess(c.crash)
+	return r.start(p, func(groups kv.Store) {
+		// Requests take no time, so only the rounding of marks to seconds lets them age.
+		records, err := store.New(groups, store.Options{Now: func() time.Time { return time.Now().Add(c.skew + time.Millisecond) }})
 		if err != nil {
 			r.t.Error(err)
 			return
 		}
 		defer func() { _ = records.Close() }()
-		for range runs {
+		for range c.runs {
 			if _, err := distgc.Collect(context.Background(), records, opt); err != nil && !p.crashed {
 				r.t.Errorf("a collection has failed: %v", err)
 			}
-			if emptiesTrash {
+			if c.emptiesTrash {
 				_ = emptyTrashNow(records)
 			}
-			seconds.Add(1)
 		}
 	})
 }

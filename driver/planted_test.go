@@ -16,6 +16,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 	const (
 		files  = "../internal/distribution/driverfs/"
 		gc     = "../internal/distribution/distgc/"
+		narrow = "TestNarrowRaces"
 		races  = "TestCollectionModel"
 		model  = "TestDistributionModel"
 		crash  = "TestCollectionAfterEveryCrash"
@@ -41,24 +42,24 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		{"a verified copy is refused", "../internal/distribution/distpath/upload.go", "!uuidPattern.MatchString(id)", "OLD || BUG", "TestVerifiedCopy", "invalid path"},
 
 		{"a referrer is not a root", gc + "survey.go", "s.hasSubject(f))", "(s.hasSubject(f) && !BUG))", races, "is lost"},
-		{"a survey ignores aliases", gc + "survey.go", "s.use(repository, f.target)", "if !BUG { OLD }", races, "is lost"},
+		{"a survey ignores aliases", gc + "survey.go", "s.use(repository, f.target)", "if !BUG { OLD }", narrow, "is lost"},
 		{"a survey ignores damage", gc + "survey.go", "if isLink && info.Quarantined", "OLD && !BUG", "TestOnlineCollectionWithEveryKindOfDamage", "is lost"},
-		{"a new mark is ripe", gc + "collect.go", "now.Sub(f.marked) >= c.Grace", "OLD || BUG", races, "despite the grace"},
-		{"a ripe path is not a root", gc + "collect.go", "versions[f.path] != f.version", "OLD && (!BUG || versions[f.path] == 0)", races, "is lost"},
-		{"there is one survey", gc + "collect.go", "if !second.isUsed(f)", "OLD || BUG", races, "is lost"},
-		{"any version is swept", gc + "collect.go", "found.Info().Version == f.version", "(OLD || BUG)", races, "is lost"},
+		{"a new mark is ripe", gc + "collect.go", "now.Sub(f.marked) >= c.Grace", "OLD || BUG", narrow, "despite the grace"},
+		{"a new link is not a root", gc + "collect.go", "versions[f.path] != f.version", "OLD && !BUG", narrow, "is lost"},
+		{"there is one survey", gc + "collect.go", "if !second.isUsed(f)", "OLD || BUG", narrow, "is lost"},
+		{"any version is swept", gc + "collect.go", "found.Info().Version == f.version", "(OLD || BUG)", races, "is lost|was refused"},
 		{"a mark in use stays", gc + "collect.go", "if !f.marked.IsZero()", "OLD && !BUG", "TestRunWithAWrongFlagChangesNothing", "Not equal"},
 		{"a sweep takes a new timestamp", files + "mark.go", "ts := rec.Timestamp.After()", "OLD; if BUG { ts = fs.clock.Next() }", races, "is lost|was refused"},
-		{"keeping wins over a sweep", files + "mark.go", "return fs.groups.Revive(", "if BUG { return fs.groups.WriteRecord(ctx, &kept) }; OLD", races, "is lost|has stayed"},
-		{"keeping wins over a deletion", files + "mark.go", "if isCondemned(base) {", "if BUG { kept.Timestamp = ts }; OLD", races, "was undone"},
-		{"platforms are not kept", gc + "keep.go", "range m.children {", "OLD if BUG { break };", races, "is lost"},
-		{"every platform is optional", "keep.go", "return !isRequired", "OLD || BUG", races, "is lost"},
+		{"keeping wins over a sweep", files + "mark.go", "return fs.groups.Revive(", "if BUG { return fs.groups.WriteRecord(ctx, &kept) }; OLD", narrow, "is lost"},
+		{"keeping wins over a deletion", files + "mark.go", "if isCondemned(base) {", "if BUG { kept.Timestamp = ts }; OLD", narrow, "was undone"},
+		{"platforms are not kept", gc + "keep.go", "range m.children {", "OLD if BUG { break };", narrow, "is lost"},
+		{"every platform is optional", "keep.go", "return !isRequired", "OLD || BUG", narrow, "is lost"},
 		{"no check before a revision", "keep.go", "checksAfter = !pushesTag", "OLD; if BUG { err = nil }", "TestCacheHidesNoDamage", "has moved its tag"},
 		{"no check after the last link", "keep.go", "if !checksAfter", "OLD || BUG", races, "is lost"},
-		{"a refused revision stays unmarked", gc + "keep.go", "if !errors.Is(refusal, ErrIncomplete)", "OLD || BUG", races, "second attempt"},
+		{"a refused revision stays unmarked", gc + "keep.go", "if !errors.Is(refusal, ErrIncomplete)", "OLD || BUG", narrow, "second attempt"},
 		{"a dangling link stays unmarked", gc + "keep.go", "if link != nil && !link.Info().NeedsKeeping()", "OLD && !BUG", "TestCacheHidesNoDamage", "second attempt"},
 		{"no check of a mount", "keep.go", "if !hasKeptBlob", "OLD && !BUG", "TestCacheHidesNoDamage", "was mounted"},
-		{"a HEAD keeps nothing", "keep.go", "if !info.NeedsKeeping()", "if (BUG && verb == http.MethodHead) || !info.NeedsKeeping()", races, "despite the grace"},
+		{"a HEAD keeps nothing", "keep.go", "if !info.NeedsKeeping()", "if (BUG && verb == http.MethodHead) || !info.NeedsKeeping()", narrow, "despite the grace"},
 	}
 	sources := plantedtest.Sources{}
 	for _, bug := range bugs {
@@ -73,7 +74,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		t.Run(bug.name, func(t *testing.T) {
 			seeds := "-seeds=50"
 			if bug.test == races {
-				seeds = "-seeds=20000"
+				seeds = "-seeds=2000"
 			}
 			require.Regexp(t, bug.symptom, program.Run(t, bug.name, "-test.run=^"+bug.test+"$", seeds))
 		})

@@ -72,19 +72,21 @@ func (k Keeper) keep(ctx context.Context, repository string, root part) error {
 		if len(marked) == 0 {
 			return nil
 		}
-		for _, files := range slices.Backward(marked) {
-			err := each(ctx, files, func(ctx context.Context, f *driverfs.File) error {
-				if err := f.Keep(ctx); !isAbsent(err) && !isDamaged(err) {
-					return err
-				}
-				return nil // The next pass decides whether the image needs the file.
-			})
-			if err != nil {
-				return err
-			}
+		// If a file has just gone, the next pass decides whether the image needs it.
+		if err := keepFromTheBottom(ctx, marked); err != nil && !isAbsent(err) && !isDamaged(err) {
+			return err
 		}
 	}
 	return errors.New("garbage collections keep marking the image; push it again")
+}
+
+func keepFromTheBottom(ctx context.Context, levels [][]*driverfs.File) error {
+	for _, files := range slices.Backward(levels) {
+		if err := each(ctx, files, func(ctx context.Context, f *driverfs.File) error { return f.Keep(ctx) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // part is a link with its blob, or only one of the two.
