@@ -61,7 +61,7 @@ func TestFeaturesTogetherFindsPlantedBugs(t *testing.T) {
 	const dir = "../../internal/"
 	bugs := map[string]plantedtest.Edit{
 		"without a reported problem":         {File: dir + "supplychain/pullrules/problems.go", Old: "len(names) == 0", New: "OLD || BUG"},
-		"although it is in sync":             {File: dir + "replication/follow/revoked.go", Old: "if !isDue {", New: "if !isDue || BUG {"},
+		"although it is in sync":             {File: dir + "replication/follow/revoked.go", Old: "if !c.isDue(s) {", New: "if !c.isDue(s) || BUG {"},
 		"the cache serves a refused image":   {File: dir + "replication/mirror/refusals.go", Old: `failed.Refusal == ""`, New: "OLD || BUG"},
 		"a manager's token has gained admin": {File: dir + "server/access/tokens/login.go", Old: "t.Creator == Manager", New: "OLD && !BUG"},
 	}

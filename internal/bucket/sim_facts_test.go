@@ -37,7 +37,7 @@ func init() {
 	add("purges of an earlier version", scenario.purgesOfEarlierVersion)
 
 	plantedBugs = append(plantedBugs, []struct{ name, file, old, new string }{
-		{"a repeated push leaves no trace", "../images/put_lists.go", "case p.fromClient():", "case !BUG && p.fromClient():"},
+		{"a repeated push leaves no trace", "../images/put_lists.go", "case p.isOriginal():", "case !BUG && p.isOriginal():"},
 		{"a restore forgets when a manifest was pushed", "restore/load.go", "loaded.ManifestTimes = m.times", "if !BUG { OLD }"},
 		{"pulls are never read again", "../images/contents/facts.go", "{ c.hourlyDue = true }", "{ c.hourlyDue = c.hourlyDue || !BUG }"},
 		{"pulls are uploaded in every round", "../images/contents/facts.go", "k.Hourly && !c.hourlyDue", "!BUG && OLD"},
