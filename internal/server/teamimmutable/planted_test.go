@@ -36,6 +36,9 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 	for _, bug := range bugs {
 		sources.Plant(t, bug.name, plantedtest.Edit{File: bug.file, Old: bug.old, New: bug.new})
 	}
+	sources.Plant(t, "retention uses old rules", plantedtest.Edit{ // The gate reads the rules too.
+		File: images + "gate.go", Old: "return g.store.requireRecentTeamRules(ctx)", New: "if BUG && g.actor.Way == permit.Retention { return nil }; OLD",
+	})
 	if !seedtest.Planted() {
 		return
 	}
