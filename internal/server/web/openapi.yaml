@@ -1799,6 +1799,8 @@ components:
         built_on: {type: boolean, description: The block includes the images that extend the image.}
         images: {items: {$ref: '#/components/schemas/CoveredImage'}, type: array, description: The covered images that the user may pull.}
         hidden: {type: integer, description: The number of further covered images.}
+        layers: {items: {$ref: '#/components/schemas/BlockedLayer'}, type: array, description: 'For a block of layers, the blobs that it refuses.'}
+        repositories: {type: integer, description: 'For a block of layers, the number of repositories with a covered image.'}
         environments: {items: {type: string}, type: array, description: The environments that run a covered image.}
         concerns: {items: {type: string}, type: array, description: The warnings that need consent.}
         warnings: {items: {type: string}, type: array}
@@ -1841,6 +1843,13 @@ components:
       type: object
       required: [blocked]
       description: The page that lists the blocks.
+    BlockedLayer:
+      properties:
+        digest: {type: string}
+        paths: {items: {type: string}, type: array, description: 'Where the layer has the file of "block add --file". If it has many such files, a warning says that some are left out.'}
+      type: object
+      required: [digest]
+      description: A blob that a block refuses.
     Bucket:
       properties:
         url: {type: string, description: Empty if the registry has never had a bucket.}
@@ -2037,6 +2046,7 @@ components:
         from: {$ref: '#/components/schemas/Compared'}
         to: {$ref: '#/components/schemas/Compared'}
         platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array, description: 'The platforms of the second image, if it is an index.'}
+        platform_changes: {items: {$ref: '#/components/schemas/PlatformChange'}, type: array, description: The platforms of both images. Absent unless one of them is an index.}
         new: {type: integer, description: The bytes that a client with the first image must pull to get the second.}
         same_layers: {type: integer, description: 'The number of layers that both images have, wherever they lie. Layers lists the remaining layers in pairs.'}
         layers: {items: {$ref: '#/components/schemas/LayerPair'}, type: array, description: The layers that only one image has.}
@@ -2067,6 +2077,7 @@ components:
         upcoming: {type: string, description: When and why a pull rule will begin to refuse the copy.}
         pull_rules: {items: {type: string}, type: array, description: The destination's enforced pull rules.}
         retention: {items: {type: string}, type: array, description: The retention rules that delete tags in the destination. Only a dry run has them.}
+        budgets: {items: {type: string}, type: array, description: The retention rules whose budget of bytes the destination shares. Only a dry run has them.}
         over_quota: {type: string, description: Why a quota would refuse the copy. Only a dry run has it.}
         notes: {items: {type: string}, type: array, description: Further warnings for people.}
         published: {type: boolean, description: 'The copy can be pulled without a login, unlike its source.'}
@@ -2161,6 +2172,7 @@ components:
         tag: {$ref: '#/components/schemas/Strings', description: 'Tags to delete with their images, unless another tag or an index needs the image. TAG@DIGEST requires the tag to have that digest.'}
         untag: {$ref: '#/components/schemas/Strings', description: 'Tags to delete without their images, as TAG or TAG@DIGEST.'}
         digest: {$ref: '#/components/schemas/Strings', description: Images to delete with all their tags.}
+        yes: {type: boolean, description: Also delete running images.}
       additionalProperties: false
       type: object
       required: [repository]
@@ -2216,6 +2228,7 @@ components:
         repository: {type: string}
         images: {items: {$ref: '#/components/schemas/DeletedEntry'}, type: array}
         until: {type: string, format: date-time, description: The end of the restore period.}
+        needs_yes: {type: boolean, description: 'An image may be running, so the deletion needs yes.'}
       type: object
       required: [repository, images, until]
       description: The effect that a deletion would have.
@@ -2263,6 +2276,7 @@ components:
         notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
         deleted: {type: boolean, description: 'The image or its tag is deleted, but restorable.'}
         earlier: {type: string, description: 'The image that the tag named before, if that is stored or restorable.'}
+        rebuilds: {$ref: '#/components/schemas/Rebuilds', description: 'What is built on the tag''s earlier images, and needs a rebuild. Absent for a digest, and for a tag that is deleted or has never moved.'}
         images: {items: {$ref: '#/components/schemas/DerivedImage'}, type: array, description: Sorted by repository and tag.}
         count: {type: integer, description: The number of tags on all pages.}
         repository_count: {type: integer}
@@ -2500,6 +2514,7 @@ components:
         from: {$ref: '#/components/schemas/Compared'}
         to: {$ref: '#/components/schemas/Compared'}
         platforms: {items: {$ref: '#/components/schemas/Platform'}, type: array, description: 'The platforms of the second image, if it is an index.'}
+        platform_changes: {items: {$ref: '#/components/schemas/PlatformChange'}, type: array, description: The platforms of both images. Absent unless one of them is an index.}
         path: {type: string, description: 'The directory or the file, with symbolic links resolved.'}
         search: {type: string, description: The filter.}
         added: {type: integer}
@@ -2886,7 +2901,7 @@ components:
         reset: {type: boolean, description: 'End the password, sessions, and tokens of an existing account.'}
         team: {type: string, minLength: 1, description: A team that the account joins.}
         role: {type: string, minLength: 1, description: 'The role in that team: reader (the default), developer, or lead.'}
-        adopt: {type: boolean, description: Give a new account the images that its home already has.}
+        adopt: {type: boolean, description: Give a new account the home and the rules of an earlier user with its name.}
       additionalProperties: false
       type: object
       required: [name]
@@ -3140,6 +3155,18 @@ components:
       type: object
       required: [address, up, groups]
       description: An Elliptics node.
+    Outlook:
+      properties:
+        tags: {type: integer}
+        manifests: {type: integer, description: The number of untagged images.}
+        bytes: {type: integer}
+        from: {type: string, format: date-time, description: The time of the first deletion.}
+        pulls_keep: {type: boolean, description: Pulls postpone all of the deletions.}
+        uncertain: {type: boolean, description: 'Some depend on a budget, or on the overlapping rules of a team.'}
+        items: {items: {$ref: '#/components/schemas/Upcoming'}, type: array, description: 'The deletions, up to a limit.'}
+      type: object
+      required: [tags, manifests, bytes, from]
+      description: Outlook sums up what retention rules will delete, unless somebody pushes or pulls.
     Package:
       properties:
         name: {type: string}
@@ -3204,7 +3231,7 @@ components:
       description: What a proposed policy would change.
     PlanChange:
       properties:
-        effect: {type: string, description: 'The losses are denies, deletes, will-delete, refuses, will-refuse, fills, unlocks, locks, and removes. The other effects are grants, keeps, reports, accepts, frees, and edits.'}
+        effect: {type: string, description: 'The losses are denies, deletes, will-delete, expires-unused, refuses, will-refuse, fills, unlocks, locks, and removes. The other effects are expires, grants, keeps, reports, accepts, frees, and edits.'}
         rule: {type: string}
         client: {type: string, description: 'A user, a robot, or anonymous. Without it, a pull rule''s change concerns all clients that are not exempt.'}
         action: {type: string, description: The permission that the client loses or gains.}
@@ -3218,6 +3245,7 @@ components:
         items: {items: {$ref: '#/components/schemas/PlanItem'}, type: array, description: 'The other units, up to a limit.'}
         tokens: {items: {type: string}, type: array, description: The IDs of the client's affected tokens.}
         token_used: {type: string, format: date-time, description: The last day on which one of these tokens was used.}
+        forecast: {$ref: '#/components/schemas/Outlook', description: 'For expires and expires-unused, the first date and the bytes of the deletions.'}
       type: object
       required: [effect, unit, kind, loss, summary, count, hidden, items]
       description: One effect of a rule, or one effect on a client, with everything that it affects.
@@ -3227,6 +3255,7 @@ components:
         digest: {type: string}
         reason: {type: string}
         environments: {items: {type: string}, type: array}
+        from: {type: string, format: date-time, description: 'For expires and expires-unused, the earliest time of the deletion.'}
       type: object
       required: [name]
       description: An affected repository, prefix, tag, or image. For the unit Entry, it is a phrase.
@@ -3241,6 +3270,7 @@ components:
       properties:
         file: {type: string, minLength: 1, description: The YAML text.}
         remove_robots: {type: boolean, description: Also remove a team's own robots that the file lacks.}
+        keep_tokens: {type: boolean, description: Keep the robots' tokens that removed members have created.}
         all_teams: {type: boolean, description: Refuse the request unless the user may see every team.}
       additionalProperties: false
       type: object
@@ -3261,6 +3291,13 @@ components:
       type: object
       required: [platforms]
       description: The nearest base of some platforms of an index.
+    PlatformChange:
+      properties:
+        name: {type: string, description: 'As in the second image, unless that lacks the platform.'}
+        change: {type: string, enum: [same, changed, added, removed], description: A platform has changed if its manifests have different digests.}
+      type: object
+      required: [name, change]
+      description: A platform of one or both of two compared images.
     PreviewRetentionRequest:
       properties:
         team: {type: string, minLength: 1}
@@ -3343,7 +3380,7 @@ components:
         coverage: {$ref: '#/components/schemas/Coverage'}
       type: object
       required: [repository, digest, pullers, coverage]
-      description: The clients that have recently pulled an image, one of its platforms, an index that lists it, or a copy.
+      description: The clients that have recently pulled an image, one of its platforms, an index that lists it, or a copy. For a tag, it also covers the earlier images and their platforms.
     Puller:
       properties:
         user: {type: string, description: Missing for anonymous clients.}
@@ -3383,6 +3420,33 @@ components:
       type: object
       required: [rule, scope, bytes, tags]
       description: The usage of a quota by one repository or prefix. It includes the layers of deleted images until they are garbage collected.
+    Rebuild:
+      properties:
+        tag: {type: string}
+        digest: {type: string, description: 'For an index, that of the first outdated platform.'}
+        platforms: {items: {type: string}, type: array, description: The outdated platforms of an index.}
+        pushed: {type: string, format: date-time}
+      type: object
+      required: [tag, digest, pushed]
+      description: A tag that needs a rebuild.
+    RebuildRepository:
+      properties:
+        name: {type: string}
+        tags: {items: {$ref: '#/components/schemas/Rebuild'}, type: array, description: The newest image first.}
+      type: object
+      required: [name, tags]
+      description: The tags of one repository that need a rebuild.
+    Rebuilds:
+      properties:
+        repositories: {items: {$ref: '#/components/schemas/RebuildRepository'}, type: array, description: Sorted by name.}
+        count: {type: integer, description: The number of tags in all repositories.}
+        remarks: {type: integer, description: 'The number of further tags that get only a remark, because the moved tag is latest, and their base still has another tag.'}
+        deleted_bases: {type: integer, description: The number of the tag's earlier images that are deleted. What is built on them is unknown.}
+        history_full: {type: boolean, description: 'The tag''s history has reached its limit, so still earlier images may be forgotten.'}
+        pending: {type: boolean, description: 'The search index lacks repositories, or the tag''s last move.'}
+      type: object
+      required: [repositories, count, remarks, deleted_bases]
+      description: The tagged images whose own pages warn that a certain tag has moved on from their base. It is incomplete unless deleted_bases is 0 and the flags are false.
     Receipt:
       properties:
         environment: {$ref: '#/components/schemas/Environment'}
@@ -3430,6 +3494,8 @@ components:
         reason: {type: string}
         by: {type: string}
         since: {type: string, format: date-time}
+        layers: {type: integer, description: 'For a block of layers, their number. The digest is then that of the first layer.'}
+        incomplete: {type: boolean, description: The command that added the block could not cover everything. A preview of the block says why.}
       type: object
       required: [digest, reason, since]
       description: A registry-wide block.
@@ -3452,12 +3518,15 @@ components:
       properties:
         images: {items: {$ref: '#/components/schemas/ImageRemoval'}, type: array, description: 'The requested images in order, up to the error that has stopped the removal.'}
         running_unknown: {type: boolean, description: The lists of running images are unreadable.}
+        needs_yes: {type: boolean, description: 'An image may be running, so the removal needs yes, and this is only its preview.'}
       type: object
       required: [images]
       description: The outcome of removing images.
     RemoveAccountRequest:
       properties:
         name: {type: string, minLength: 1, description: 'The name of an account, or ISSUER:NAME.'}
+        keep_tokens: {type: boolean, description: Keep the robots' tokens that the user has created or last rotated.}
+        dry_run: {type: boolean, description: Only return the warnings.}
       additionalProperties: false
       type: object
       required: [name]
@@ -3465,6 +3534,7 @@ components:
       properties:
         image: {type: string, minLength: 1, description: 'DIGEST, REPOSITORY:TAG, or REPOSITORY@DIGEST.'}
         built_on: {type: boolean, description: Also lift the block of the images that are built on it.}
+        only_built_on: {type: boolean, description: 'Lift only the block of the images that are built on it, and keep that of the image.'}
       additionalProperties: false
       type: object
       required: [image]
@@ -3472,6 +3542,7 @@ components:
       properties:
         image: {$ref: '#/components/schemas/Strings', description: 'REPOSITORY:TAG or REPOSITORY@DIGEST.'}
         dry_run: {type: boolean}
+        yes: {type: boolean, description: Also remove running images.}
       additionalProperties: false
       type: object
       required: [image]
@@ -3479,6 +3550,8 @@ components:
       properties:
         team: {type: string, minLength: 1}
         member: {type: string, minLength: 1}
+        keep_tokens: {type: boolean, description: Keep the robots' tokens that the user has created or last rotated.}
+        dry_run: {type: boolean, description: Only return the warnings.}
       additionalProperties: false
       type: object
       required: [member, team]
@@ -3486,6 +3559,7 @@ components:
       properties:
         repository: {type: string, minLength: 1}
         dry_run: {type: boolean}
+        yes: {type: boolean, description: Also remove running images.}
       additionalProperties: false
       type: object
       required: [repository]
@@ -3516,6 +3590,7 @@ components:
         items: {items: {$ref: '#/components/schemas/RemovedItem'}, type: array, description: Only in a dry run.}
         running: {items: {type: string}, type: array, description: The environments that run any of its images.}
         running_unknown: {type: boolean, description: The lists of running images are unreadable.}
+        needs_yes: {type: boolean, description: 'An image may be running, so the removal needs yes.'}
       type: object
       required: [dry_run, repository, complete, manifests, tags]
       description: The outcome of removing a repository.
@@ -3657,6 +3732,7 @@ components:
         followed: {items: {type: string}, type: array, description: 'The repositories that the rules match, but skip until a promotion.'}
         replaced: {$ref: '#/components/schemas/RetentionRule', description: 'The saved rule that has the name of the new one, if any.'}
         warnings: {items: {type: string}, type: array, description: 'The limits that the replaced rule has, and the new one lacks.'}
+        forecast: {$ref: '#/components/schemas/Outlook', description: 'The further tags that the rules will delete later, if nobody pushes or pulls. It lists up to 1,000.'}
       type: object
       required: [namespace, rules, starts, count, kept_count, tags, save]
       description: What a team's rules would delete when they start, if nothing changed until then.
@@ -3720,6 +3796,7 @@ components:
         database: {format: date-time, description: When the scanner's database was built., type: [string, "null"]}
         packages: {items: {$ref: '#/components/schemas/ScannedPackage'}, type: array, maxItems: 50000, description: 'All packages, including those without findings.'}
         findings: {items: {$ref: '#/components/schemas/ScannedFinding'}, type: array, maxItems: 50000}
+        system: {$ref: '#/components/schemas/System', description: Absent if the scanner does not tell., type: ["", "null"]}
         vex: {maxLength: 100, description: A fingerprint of the VEX documents that the scanner has applied., type: [string, "null"]}
         suppressed: {maximum: 50000, minimum: 0, description: The number of findings that those documents have removed., type: [integer, "null"]}
       additionalProperties: false
@@ -3728,8 +3805,9 @@ components:
       description: The result of a scan. Texts are truncated to 500 bytes.
     ScanStatus:
       properties:
-        state: {type: string, enum: [no_findings, no_packages, findings, not_scanned, failed]}
+        state: {type: string, enum: [no_findings, no_packages, system_not_checked, findings, not_scanned, failed]}
         findings: {$ref: '#/components/schemas/FindingCounts', description: 'Findings counts the findings of the last successful scan by severity, even if a later scan failed. For an index, the count for each severity is the maximum over the index''s platforms.'}
+        system: {$ref: '#/components/schemas/System', description: 'For an index, the system with the worst support. Absent if the scanner did not tell.'}
         scanned: {type: string, format: date-time, description: The time of the last successful scan. A failed scan keeps its results.}
         scanner: {type: string}
         database: {type: string, format: date-time, description: When the scanner's database was built.}
@@ -3740,7 +3818,7 @@ components:
         failure: {type: string, description: Why the last scan failed.}
       type: object
       required: [state, findings]
-      description: The scan status of an image. It is absent for artifacts, and before the registry's first scan. For several platforms, it has only the worst state and the highest count at each level.
+      description: The scan status of an image. It is absent for artifacts, and before the registry's first scan. For several platforms, it has only the worst state and system, and the highest count at each level.
     ScannedFinding:
       properties:
         id: {type: string, maxLength: 100, minLength: 1, description: 'The vulnerability''s CVE if it has exactly one, or else the advisory''s name.'}
@@ -3769,6 +3847,7 @@ components:
         images: {type: integer, description: The number of platform images.}
         with_packages: {type: integer, description: The images with a complete package list.}
         scanned: {type: integer, description: The images whose findings were searched.}
+        unchecked_systems: {type: integer, description: The scanned images whose system packages were not checked.}
         oldest_scan: {type: string, format: date-time, description: The time of the oldest result among the scanned images. That result cannot include vulnerabilities that were published later.}
         omitted: {type: integer, description: The images that did not fit into the index.}
         pending_repositories: {type: integer, description: The repositories that are not indexed yet.}
@@ -3879,6 +3958,7 @@ components:
         budgets: {items: {$ref: '#/components/schemas/Budget'}, type: array, description: Only administrators get them.}
         expiring: {items: {$ref: '#/components/schemas/Expired'}, type: array, description: The images that retention rules delete next.}
         more_expiring: {type: integer}
+        forecast: {$ref: '#/components/schemas/Outlook', description: 'The further images that retention will delete if nobody pushes or pulls, earliest first.'}
         notices: {items: {type: string}, type: array, description: Says what was cut or could not be read.}
       type: object
       required: [namespaces, repositories]
@@ -3948,6 +4028,14 @@ components:
       type: object
       required: [change]
       description: A build step of one or both images. A step without a layer has an empty digest.
+    System:
+      properties:
+        name: {description: 'The system''s ID and version, such as "debian 12". Absent if the image names no system.', type: [string, "null"]}
+        support: {type: string, enum: [no_warning, ended, unchecked, unsupported], description: 'With no_warning, the scanner has not objected, which does not prove that it has advisories for the system. With ended, the system gets no more fixes. With unchecked and unsupported, the system''s packages were not checked, and the latter is the scanner''s own verdict.'}
+      additionalProperties: false
+      type: object
+      required: [support]
+      description: An image's operating system, and what the scanner says about it.
     TagLine:
       properties:
         tag: {type: string}
@@ -3959,7 +4047,7 @@ components:
         partial: {type: boolean, description: The platforms and the size cover only the first 32 entries of the index.}
         set: {type: string, format: date-time, description: When the tag was set.}
         by: {type: string, description: Who set the tag.}
-        pushed: {type: string, format: date-time, description: 'When the tag was set, ignoring any restore after a deletion.'}
+        pushed: {type: string, format: date-time, description: 'The last push of the tag, ignoring any restore after a deletion.'}
         pushed_by: {type: string}
         pulled: {type: string, format: date-time, description: 'The last pull of the image or of one of its platforms, up to a day too early. Absent if no pull was recorded.'}
         signed: {type: boolean, description: A signature is attached. It may be invalid.}
@@ -4044,6 +4132,15 @@ components:
       type: object
       required: [time, action]
       description: The part of an audit record that the leads of a team may see.
+    TeamGrant:
+      properties:
+        rule: {type: string}
+        repositories: {items: {type: string}, type: array, description: The rule's patterns within the namespace.}
+        actions: {items: {type: string}, type: array}
+        clients: {items: {type: string}, type: array, description: 'The users, groups, and robots. Only those who may manage the team get them.'}
+      type: object
+      required: [rule, repositories, actions]
+      description: What a rule of the configuration permits named clients in a team's namespace.
     TeamImmutable:
       properties:
         team: {type: string}
@@ -4109,6 +4206,7 @@ components:
         quotas: {items: {$ref: '#/components/schemas/Quota'}, type: array}
         rules: {items: {$ref: '#/components/schemas/TeamRule'}, type: array}
         opened_by: {items: {type: string}, type: array, description: The rules that give access to users outside the team.}
+        granted_by: {items: {$ref: '#/components/schemas/TeamGrant'}, type: array, description: 'What the configuration permits named users, groups, and robots, even if they are not members.'}
         activity: {$ref: '#/components/schemas/TeamActivity', description: 'Nil unless the team is active, and the viewer may manage it. It is only in the JSON, because a browser has a tab for it.'}
       type: object
       required: [name, namespace, members, robots, may_manage, repositories, listing]
@@ -4118,7 +4216,7 @@ components:
         changes: {items: {$ref: '#/components/schemas/TeamChange'}, type: array, description: The changes in the order in which they must be made. It is empty if the file has mistakes.}
         problems: {items: {type: string}, type: array, description: 'What the changes leave unresolved: inactive members, suspended teams, and robots that stay.'}
         omitted: {items: {type: string}, type: array, description: 'The teams that the file omits, among those that the user may see. No change concerns them.'}
-        warnings: {items: {type: string}, type: array, description: 'The warnings that the changes cause, such as the tokens that a removed lead leaves behind.'}
+        warnings: {items: {type: string}, type: array, description: 'The warnings that the changes cause, such as the tokens that the removal of a lead revokes.'}
         mistakes: {items: {$ref: '#/components/schemas/FileMistake'}, type: array, description: The reasons why the file cannot be applied.}
       type: object
       required: [changes]
@@ -4244,6 +4342,21 @@ components:
       type: object
       required: [digest, kind, bytes]
       description: A platform or a referrer of an untagged image.
+    Upcoming:
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string}
+        rule: {type: string}
+        from: {type: string, format: date-time, description: The earliest time of the deletion.}
+        bytes: {type: integer, description: The bytes that the repository then no longer needs. Other repositories may share them.}
+        pulls_keep: {type: boolean, description: A pull postpones the deletion.}
+        unused_import: {type: boolean, description: 'It was imported or converted, and nobody has pushed or pulled it after that day.'}
+        uncertain: {type: boolean, description: 'The deletion depends on a budget, or on the overlapping rules of a team.'}
+        deferred: {type: boolean, description: 'The preview lists it too, as a deferred deletion.'}
+      type: object
+      required: [repository, digest, rule, from, bytes]
+      description: A tag or an untagged image that a retention rule will delete, unless somebody pushes or pulls.
     UrgentImages:
       properties:
         images: {items: {$ref: '#/components/schemas/DueImage'}, type: array}
