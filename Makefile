@@ -170,7 +170,7 @@ soak-faults: export E2E_GROWTH ?= 10240
 soak-faults: export E2E_MEMORY ?= 1024
 soak-faults: export E2E_RECOVERY ?= 100
 soak-faults: ## run each chaos test for SOAK, and the tests of damage and of full disks at a large size
-	$(GO) test -tags e2e -timeout 0 -parallel 1 -v -run 'Chaos|Life|DamagedData|DiskThatFails|FullDisk|TenDisks|DiskIsLost|GrowAndRejoin|TestMemory' ./e2e -for $(SOAK)
+	$(GO) test -tags e2e -timeout 0 -parallel 1 -v -run 'Chaos|Life|DamagedData|DiskThatFails|FullDisk|TenDisks|DiskIsLost|GrowAndRejoin|TestMemory|StrandedPushes' ./e2e -for $(SOAK)
 
 nightly: ## run the slow checks: fuzzing, shifted clocks, cross builds, govulncheck, Kubernetes, and soak
 	.ci/run nightly
