@@ -1,12 +1,12 @@
 package driverfs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path"
 	"slices"
-
-	"golang.org/x/sync/errgroup"
+	"sync"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -208,14 +208,17 @@ func onEach(levels []level, f func(level) error) error {
 	return together(calls...)
 }
 
-// together runs the calls concurrently, waits for all of them, and returns one of their errors.
+// together runs the calls concurrently, waits for all of them, and returns the first error in the
+// order of the calls. Unlike the earliest error, that one does not depend on the scheduler.
 func together(calls ...func() error) error {
 	if len(calls) == 1 {
 		return calls[0]()
 	}
-	var g errgroup.Group
-	for _, call := range calls {
-		g.Go(call)
+	errs := make([]error, len(calls))
+	var wg sync.WaitGroup
+	for i, call := range calls {
+		wg.Go(func() { errs[i] = call() })
 	}
-	return g.Wait()
+	wg.Wait()
+	return cmp.Or(errs...)
 }
