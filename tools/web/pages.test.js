@@ -218,7 +218,8 @@ policy:
   t.after(() => other.stop());
   for (const name of ["prod/checkout", "staging/a-service-with-a-name-that-is-too-long-for-a-phone"]) {
     await other.push(name, { tags: ["1.0"] });
-    assert.ok((await fetch(`${other.url}/v2/${name}/manifests/1.0`, { method: "HEAD" })).ok); // counts as a pull
+    const head = await fetch(`${other.url}/v2/${name}/manifests/1.0`, { method: "HEAD" }); // counts as a pull, even if it is refused
+    assert.equal(head.status, name.startsWith("prod/") ? 401 : 200);
   }
   await fetch(other.url + "/ui/refusals"); // waits until the images are checked
   for (const options of /** @type {const} */ ([{ colorScheme: "light" }, { colorScheme: "dark" }, { viewport: { width: 390, height: 800 } }])) {
