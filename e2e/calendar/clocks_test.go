@@ -48,13 +48,20 @@ func TestCalendarOfCluster(t *testing.T) {
 }
 
 func newCluster(t *testing.T, sections string) (members machines) {
-	secret := writeFile(t, peers.NewSecret())
-	names := []string{porttest.Address(t), porttest.Address(t), porttest.Address(t)}
-	for _, name := range names {
-		storage := fmt.Sprintf(`cluster: ["%s"], clusterlisten: %q, secret: %q`, strings.Join(names, `", "`), name, secret)
+	for _, storage := range clusterKeys(t) {
 		members = append(members, newSite(t, storage, sections))
 	}
 	return members
+}
+
+// clusterKeys returns the keys of storage.elliptics for each of three members.
+func clusterKeys(t *testing.T) (keys []string) {
+	secret := writeFile(t, peers.NewSecret())
+	names := []string{porttest.Address(t), porttest.Address(t), porttest.Address(t)}
+	for _, name := range names {
+		keys = append(keys, fmt.Sprintf(`cluster: ["%s"], clusterlisten: %q, secret: %q`, strings.Join(names, `", "`), name, secret))
+	}
+	return keys
 }
 
 // One member learns that an image is unsigned. All members know it during an outage a day later.

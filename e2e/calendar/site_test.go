@@ -93,7 +93,9 @@ func newSiteIn(t *testing.T, dataDir, storage, sections string) *site {
 
 func (s *site) start() {
 	log := slog.New(slog.NewTextHandler(s.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
-	s.server = servertest.New(s.t, servertest.Load(s.t, s.config), log)
+	settings := servertest.Load(s.t, s.config)
+	settings.Version = "calendar" // Members of a cluster take a missing version for a missing report.
+	s.server = servertest.New(s.t, settings, log)
 	s.stop = servertest.Run(s.t, s.server).Stop
 }
 

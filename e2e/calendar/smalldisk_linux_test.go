@@ -45,14 +45,20 @@ type forgottenCache struct {
 	builds   uint64
 }
 
-// In a year, the cache downloads three times its disk. Nobody ever pulls the listed image.
-func TestCalendarOfSmallDisk(t *testing.T) {
-	longtest.Skip(t)
+// mountSmallDisk returns an empty file system of smallDiskSize, or skips the test.
+func mountSmallDisk(t *testing.T) string {
 	disk := t.TempDir()
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, fmt.Sprint("size=", smallDiskSize)); err != nil {
 		t.Skip("cannot mount a small file system:", err)
 	}
 	t.Cleanup(func() { require.NoError(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
+	return disk
+}
+
+// In a year, the cache downloads three times its disk. Nobody ever pulls the listed image.
+func TestCalendarOfSmallDisk(t *testing.T) {
+	longtest.Skip(t)
+	disk := mountSmallDisk(t)
 	t.Parallel()
 	clocktest.Test(t, func(t *testing.T) {
 		c := &forgottenCache{upstream: startSite(t, ""), disk: disk}
