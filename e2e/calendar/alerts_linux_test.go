@@ -64,7 +64,7 @@ func testAlerts(t *testing.T, members int) {
 		u.bucket.Intercept(nil)
 		u.awaitEnd("backup-behind")
 
-		if members > 1 { // A member's full disk is cluster-degraded, which this test must ignore.
+		if members > 1 { // Unlike a single server's, a member's full disk need not stay critical.
 			return
 		}
 		other := filepath.Join(u.disks[0], "other")
