@@ -80,7 +80,7 @@ func userAddCommand() *cobra.Command {
 	}
 	users.addFlags(cmd)
 	source.AddFlag(cmd)
-	cmd.Flags().BoolVar(&adopt, "adopt", false, adoptUsage)
+	cmd.Flags().BoolVar(&adopt, "adopt", false, adoptUsage+"; --file implies it, because it opens no storage")
 	return cmd
 }
 

@@ -84,8 +84,8 @@ func (m Marker) checkSetup(s *config.Settings) error {
 	if url := s.Config.Bucket.URL; url != "" {
 		source += fmt.Sprintf(`, or from the output of "bucket policy %s"`, url)
 	}
-	return Refusal(`this store has had access rules, but the configuration is a new one from "init", which may lack them; ` +
-		"copy them from " + source + `, and remove the key "setup" once the file is right`)
+	return Refusal(`this store has had access rules, but has no record of this configuration, which may be a new one from "init" without them; ` +
+		"copy any missing rules from " + source + `, and remove the key "setup" once the file is right`)
 }
 
 // CheckReload returns a Refusal if a reloaded configuration has lost the access rules of the

@@ -51,11 +51,12 @@ func TestStaleResponse(t *testing.T) {
 		}), &config.Parameters{Cluster: []string{"reg1"}, StaleReads: mode}).ServeHTTP(w, httptest.NewRequest("GET", "/v2/app/blobs/sha256:00", nil))
 		return w
 	}
-	require.Equal(t, http.StatusNotFound, respond("", true, http.StatusNotFound).Code)
-	require.Empty(t, respond("", true, http.StatusOK).Header().Get("Warning"))
+	require.Equal(t, http.StatusNotFound, respond(config.StaleDigests, true, http.StatusNotFound).Code)
+	require.Empty(t, respond(config.StaleDigests, true, http.StatusOK).Header().Get("Warning"))
 	require.Empty(t, respond(config.StaleNone, false, http.StatusOK).Header().Get("Warning"))
-	require.Equal(t, staleWarning, respond("", false, http.StatusOK).Header().Get("Warning"))
-	missing := respond("", false, http.StatusNotFound)
+	require.Empty(t, respond("", false, http.StatusOK).Header().Get("Warning"), "the default permits no stale reads")
+	require.Equal(t, staleWarning, respond(config.StaleDigests, false, http.StatusOK).Header().Get("Warning"))
+	missing := respond(config.StaleDigests, false, http.StatusNotFound)
 	require.Equal(t, http.StatusServiceUnavailable, missing.Code)
 	require.Contains(t, missing.Body.String(), "no quorum: 2 of 5 machines are reachable, 3 are needed")
 	require.NotContains(t, missing.Body.String(), "the body")
