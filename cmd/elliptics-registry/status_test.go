@@ -289,17 +289,18 @@ func TestVanishedObjectsAreAProblem(t *testing.T) {
 func TestQuietStatusPrintsOnlyProblems(t *testing.T) {
 	t.Parallel()
 	list := []problem.Problem{{Code: "config-read-only", Severity: problem.Notice}, {Code: "storage-full", Severity: problem.Critical}}
-	run := func(problems []problem.Problem) clitest.Result {
+	run := func(problems []problem.Problem, flags ...string) clitest.Result {
 		registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
 			_ = json.NewEncoder(w).Encode(problem.NewStatus(problems, nil))
 		}))
 		defer registry.Close()
-		return clitest.RunProgram(t, nil, "status", registry.URL, "--quiet")
+		return clitest.RunProgram(t, nil, append([]string{"status", registry.URL, "--quiet"}, flags...)...)
 	}
 	healthy := run(list[:1])
 	require.Zero(t, healthy.Status)
 	require.Empty(t, healthy.Out+healthy.ErrOut)
+	require.Regexp(t, `"verdict": ?"ok"`, run(list[:1], "--json").Out)
 	full := run(list)
 	require.Equal(t, 1, full.Status)
 	require.Contains(t, full.Out, "storage-full")

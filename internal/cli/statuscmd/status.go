@@ -63,10 +63,9 @@ func Status() *cobra.Command {
 				status.Notices = []problem.Problem{}
 			}
 			switch {
-			case isQuiet && status.Verdict == problem.OK:
 			case asJSON:
 				err = (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), status)
-			default:
+			case !isQuiet || status.Verdict != problem.OK:
 				err = printStatus(cmd.OutOrStdout(), status, &registry)
 			}
 			if err == nil && status.Verdict != problem.OK {
@@ -77,7 +76,7 @@ func Status() *cobra.Command {
 	}
 	registry.Attach(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.Flags().BoolVarP(&isQuiet, "quiet", "q", false, "omit the notices, and print nothing if there is no problem, as for cron")
+	cmd.Flags().BoolVarP(&isQuiet, "quiet", "q", false, "omit the notices, and print no text if there is no problem, as for cron")
 	return cmd
 }
 
