@@ -123,6 +123,15 @@ func TestDownloadOfAuditLog(t *testing.T) {
 	s.expect(http.StatusForbidden, target)
 }
 
+func TestMistypedDownloadsOfAuditLogTakeNoSlot(t *testing.T) {
+	s := newSite(t, withTokens)
+	for range maxAuditDownloads {
+		response := registrytest.Record(s.handler, http.MethodGet, "/ui/audit/download?until=yesterday", nil, "Accept", "text/html")
+		require.Equal(t, http.StatusBadRequest, response.Code)
+	}
+	s.expect(http.StatusOK, "/ui/audit/download")
+}
+
 func TestPastedSecretIsSearchedByItsID(t *testing.T) {
 	s := newSite(t, withTokens)
 	token, secret, err := s.handler.opt.Tokens.Create(t.Context(), tokens.Token{For: policy.User{Name: "alice"}})

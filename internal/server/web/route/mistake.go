@@ -131,6 +131,7 @@ func (rt *Router) renderAgain(r *Request, path string, prepare func(*Page)) (str
 	}
 	again := &Request{Request: get, Writer: r.Writer, Viewer: r.Viewer, Untimed: r.Untimed, router: rt}
 	p, err := found.serve(again)
+	defer p.release()
 	if err != nil {
 		return "", err
 	}

@@ -76,6 +76,13 @@ type Page struct {
 	states map[string]string // if not nil, it receives the results of Shows, by the form's ID
 }
 
+// release must follow every call of a page's handler. p may be nil.
+func (p *Page) release() {
+	if p != nil && p.Release != nil {
+		p.Release()
+	}
+}
+
 // JSONOnly takes the place of a template name for a response that exists only as JSON.
 const JSONOnly = "(JSON only)"
 

@@ -135,9 +135,7 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 		if err == nil {
 			p, err = serve(q)
 		}
-		if p != nil && p.Release != nil {
-			defer p.Release()
-		}
+		defer p.release()
 		// A refusal or a listing may be wrong if it needed teams that could not be read.
 		isSuccessfulChange := err == nil && r.Method == http.MethodPost
 		if !isSuccessfulChange {
