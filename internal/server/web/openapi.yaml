@@ -3796,7 +3796,7 @@ components:
         database: {format: date-time, description: When the scanner's database was built., type: [string, "null"]}
         packages: {items: {$ref: '#/components/schemas/ScannedPackage'}, type: array, maxItems: 50000, description: 'All packages, including those without findings.'}
         findings: {items: {$ref: '#/components/schemas/ScannedFinding'}, type: array, maxItems: 50000}
-        system: {$ref: '#/components/schemas/System', description: Absent if the scanner does not tell., type: ["", "null"]}
+        system: {$ref: '#/components/schemas/System', description: Absent if the scanner does not tell.}
         vex: {maxLength: 100, description: A fingerprint of the VEX documents that the scanner has applied., type: [string, "null"]}
         suppressed: {maximum: 50000, minimum: 0, description: The number of findings that those documents have removed., type: [integer, "null"]}
       additionalProperties: false

@@ -178,7 +178,7 @@ func (g *schemaGenerator) addRequest(name string, accepted route.Parameters) {
 func (g *schemaGenerator) addScanReport() {
 	for name, s := range g.strict().Reflect(scan.Report{}).Definitions {
 		for field, property := range s.Properties.FromOldest() {
-			if !slices.Contains(s.Required, field) {
+			if !slices.Contains(s.Required, field) && property.Ref == "" { // A reference has no type to extend.
 				allowNull(property)
 			}
 		}
