@@ -93,7 +93,8 @@ test("a file is found by its name, also on a phone and under a long tag", async 
   await page.getByLabel("Filter files by name").fill("JSON");
   await page.getByRole("button", { name: "Filter" }).click();
   await page.waitForURL(/q=JSON/);
-  assert.deepEqual(await page.locator("tbody td:first-child").allTextContents(), ["/srv/package.json"]);
+  const cells = await page.locator("tbody td:first-child").allInnerTexts();
+  assert.deepEqual(cells, ["/srv/package.json\nBlock this file"]);
   await fits();
   await accessible(page);
 });
