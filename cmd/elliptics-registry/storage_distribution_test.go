@@ -28,6 +28,7 @@ func TestCollectionInDistributionsLayout(t *testing.T) {
 	file := clitest.ConfigWith(t, clitest.NodesOf(c)+", groups: [1, 2, 3]")
 	collect := func(flags ...string) []string { return append([]string{"garbage-collect", "--config", file}, flags...) }
 	require.Contains(t, clitest.MustFail(t, collect("--delete-untagged")...), `use "rm --untagged"`)
+	require.Contains(t, clitest.MustFail(t, collect("--yes")...), "push an image through Distribution first")
 
 	p, err := config.ParseParameters(map[string]any{"nodes": c.Remotes(), "groups": "1 2 3"})
 	require.NoError(t, err)
@@ -57,6 +58,7 @@ func TestCollectionInDistributionsLayout(t *testing.T) {
 
 	majority := clitest.ConfigWith(t, clitest.NodesOf(c)+", groups: [1, 2]")
 	require.Contains(t, clitest.MustFail(t, "garbage-collect", "--config", majority), "removedgroups")
+	require.Contains(t, clitest.MustFail(t, "garbage-collect", "--now", "--config", majority), "removedgroups")
 
 	_, err = distgc.Collect(ctx, yesterday, distgc.Options{DeleteUntagged: true})
 	require.NoError(t, err)

@@ -38,11 +38,15 @@ func (f *distributionFlags) add(cmd *cobra.Command) {
 
 // checkUnused fails if a flag is set although the storage has no images of Distribution.
 func (f *distributionFlags) checkUnused() error {
+	const (
+		cause  = "the storage is empty, or belongs to serve"
+		remedy = "push an image through Distribution first, or check storage.elliptics.namespace"
+	)
 	switch {
 	case f.deleteUntagged:
-		return cli.Usagef(`--delete-untagged is for Distribution's layout, which this storage does not have; use "rm --untagged" instead`)
+		return cli.Usagef(`--delete-untagged is for Distribution's images, but %s; %s; for the images of serve, use "rm --untagged"`, cause, remedy)
 	case f.confirmed:
-		return cli.Usagef("--yes is for Distribution's layout, which this storage does not have")
+		return cli.Usagef("--yes is for Distribution's images, but %s; %s", cause, remedy)
 	}
 	return nil
 }

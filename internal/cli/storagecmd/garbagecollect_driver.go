@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distgc"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driveruploads"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -23,6 +24,9 @@ import (
 
 // emptyDriverTrash is "garbage-collect --now" for Distribution's layout. It never marks or sweeps.
 func emptyDriverTrash(cmd *cobra.Command, s *backend.Storage, purging config.UploadPurging, dry bool, flags *cli.ReportFlags) (err error) {
+	if err := distgc.CheckAllListed(cmd.Context(), s.Store()); err != nil {
+		return err
+	}
 	report := CollectReport{DryRun: dry, Now: true, Begun: time.Now().UTC(), Retention: []gc.Expired{}, Items: []collectItem{}, Unfinished: []gc.UnfinishedUpload{}}
 	empty := func(records *store.Records) (err error) {
 		report.Chunks, err = emptyTrashNow(cmd.Context(), records)

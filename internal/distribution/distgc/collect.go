@@ -104,16 +104,20 @@ func (c *collection) checkGroups(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("garbage collection needs every group: %w", err)
 	}
-	// A push could keep a file in a group that the sweep does not know.
-	groups := c.records.Groups()
+	if err := CheckAllListed(ctx, c.records); err != nil {
+		return err
+	}
+	return c.records.CheckComplete(ctx)
+}
+
+// CheckAllListed fails unless the configuration lists every group of the store. A sweep needs them,
+// and so does emptying the trash at once, because a push could keep a file in an omitted group.
+func CheckAllListed(ctx context.Context, records *store.Records) error {
+	groups := records.Groups()
 	if expected := groups.ExpectedGroups(ctx); len(groups.IDs) < expected {
 		return &quorum.OmittedError{Listed: len(groups.IDs), Expected: expected, Removed: groups.Properties.RemovedGroups}
 	}
-	loss, err := c.records.PendingLoss(ctx)
-	if err == nil && !loss.IsZero() {
-		return store.ErrLossPending
-	}
-	return err
+	return nil
 }
 
 func (c *collection) checkStore(ctx context.Context) error {
