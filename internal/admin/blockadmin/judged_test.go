@@ -132,10 +132,18 @@ func TestIncompleteBlockIsMarkedUntilItIsRepeated(t *testing.T) {
 	require.Empty(t, plan.Problems, "the block keeps its fingerprints")
 }
 
+func TestMalformedConfigurationMakesBuiltOnIncomplete(t *testing.T) {
+	f := newFixture(t)
+	config := imagestest.PutBlob(t, f.Store, "base", []byte("\ufeff{}"))
+	plan, err := f.add(f.Put("base", imagestest.Image(t, config, nil, imagestest.PutBlob(t, f.Store, "base", []byte("os"))), "1"), false)
+	require.NoError(t, err)
+	require.Contains(t, strings.Join(plan.Problems, " "), "its configuration is malformed")
+}
+
 func TestAbbreviatedDigestNeedsNoRepository(t *testing.T) {
 	f := newFixture(t)
 	base, hidden := f.build("base", "a", "os"), f.build("hidden", "a", "other")
-	for _, d := range []digest.Digest{base.Digest, base.Document().Config.Digest} {
+	for _, d := range []digest.Digest{base.Digest, base.Document().Config.Digest, base.Document().Layers[0].Digest} {
 		plan, err := f.operator().Plan(t.Context(), d.Encoded()[:12], false)
 		require.NoError(t, err)
 		require.Equal(t, d, plan.Digest)

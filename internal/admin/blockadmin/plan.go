@@ -294,6 +294,11 @@ func (o Operator) noteGaps(ctx context.Context, p *Plan, uses *search.Uses) {
 		*gaps = append(*gaps, fmt.Sprintf("the platform %s is blocked, but not traced, because it is not stored, so its copies and the images that are built on it are unknown%s",
 			cmp.Or(platform.Platform, string(platform.Digest)), o.adviseFetch(platform.Repository, platform.Digest)))
 	}
+	isMalformed := func(image search.UsedImage) bool { return image.Config != "" && !image.IsIdentifiedByConfig }
+	if i := slices.IndexFunc(uses.Copies, isMalformed); i >= 0 && p.BuiltOn {
+		p.Problems = append(p.Problems, fmt.Sprintf("the images that are built on %s cannot be recognized, because its configuration is malformed or has no diff_ids; "+
+			"to refuse them, block the digest of its last layer", uses.Copies[i].Digest))
+	}
 	own := denylist.New(p.blocks[0])
 	isCopy := func(image search.UsedImage) bool {
 		return o.refusing(ctx, p, own, image.Repository, image.Digest) != nil

@@ -39,10 +39,16 @@ type layerPrefix struct {
 	ignored int // the number of bits at the end of the key that are not given
 }
 
+func layerPrefixOf(digits string) layerPrefix {
+	return layerPrefix{keyOf(digest.Digest(":" + digits)), 4 * max(16-len(digits), 0)}
+}
+
+func (p layerPrefix) matches(layer digestKey) bool { return (layer^p.key)>>p.ignored == 0 }
+
 func (q *Query) layerPrefixes() (prefixes []layerPrefix) {
 	for _, digits := range q.digests {
 		if len(digits) >= minLayerDigits {
-			prefixes = append(prefixes, layerPrefix{keyOf(digest.Digest(":" + digits)), 4 * max(16-len(digits), 0)})
+			prefixes = append(prefixes, layerPrefixOf(digits))
 		}
 	}
 	return prefixes
@@ -50,7 +56,7 @@ func (q *Query) layerPrefixes() (prefixes []layerPrefix) {
 
 func (c *content) hasLayer(prefixes []layerPrefix) bool {
 	return slices.ContainsFunc(prefixes, func(p layerPrefix) bool {
-		return slices.ContainsFunc(c.layers, func(layer digestKey) bool { return (layer^p.key)>>p.ignored == 0 })
+		return slices.ContainsFunc(c.layers, p.matches)
 	})
 }
 

@@ -212,8 +212,8 @@ func (x *Index) Locate(ctx context.Context, digests []digest.Digest, visible fun
 	return names, nil
 }
 
-// WithPrefix returns the digests of the manifests and the image IDs in the visible repositories
-// that begin with an abbreviated digest.
+// WithPrefix returns the digests of the manifests, image IDs, and images' layers in the visible
+// repositories that begin with an abbreviated digest.
 func (x *Index) WithPrefix(ctx context.Context, prefix digest.Digest, visible func(repository string) bool) (digests []digest.Digest, _ error) {
 	v, err := x.view(ctx, visible)
 	if err != nil {
@@ -224,10 +224,30 @@ func (x *Index) WithPrefix(ctx context.Context, prefix digest.Digest, visible fu
 			digests = append(digests, d)
 		}
 	}
+	// The search index abbreviates the layers, so one manifest is read for each matching key.
+	layers := layerPrefixOf(prefix.Encoded())
+	isRead := make(map[digestKey]bool)
 	for _, r := range v.repositories {
 		for i := range r.manifests {
-			add(r.manifests[i].digest)
-			add(r.manifests[i].configDigest)
+			m := &r.manifests[i]
+			add(m.digest)
+			add(m.configDigest)
+			for _, key := range m.layers {
+				if !layers.matches(key) || isRead[key] {
+					continue
+				}
+				stored, err := x.images.Manifest(ctx, r.name, m.digest)
+				if isMissing(err) {
+					continue
+				}
+				if err != nil {
+					return nil, err
+				}
+				isRead[key] = true
+				for _, layer := range stored.Document().Layers {
+					add(layer.Digest)
+				}
+			}
 		}
 		for d := range r.deleted {
 			add(d)
