@@ -337,12 +337,15 @@ func (c *copyRun) tagsOfDestination(ctx context.Context, except []imageadmin.Lis
 
 // previewFirst previews the first tag that can be copied, which names the rules.
 func (c *copyRun) previewFirst(ctx context.Context, source images.ImageRef, tags []imageadmin.ListedTag) (ops.Copied, error) {
+	var unavailable error // Such a tag may become ready during the copy, which then needs the rules.
 	for _, tag := range tags {
 		source.Tag = tag.Name
 		preview, err := c.commands.Copy(ctx, ops.CopyRequest{Source: source.String(), Destination: c.request.Destination, DryRun: true})
-		if !concernsOneImage(err) {
+		if apiclient.Status(err) == http.StatusServiceUnavailable {
+			unavailable = err
+		} else if !concernsOneImage(err) {
 			return preview, err
 		}
 	}
-	return ops.Copied{}, nil
+	return ops.Copied{}, unavailable
 }
