@@ -47,11 +47,11 @@ type Reference struct {
 // For example, "alpine" becomes docker.io/library/alpine:latest.
 func ParseReference(text string) (Reference, error) {
 	if len(text) > maxText {
-		return Reference{}, fmt.Errorf("%.80q is longer than %d bytes", text, maxText)
+		return Reference{}, fmt.Errorf("%.80q is longer than %d bytes", withoutLogin(text), maxText)
 	}
 	named, err := reference.ParseDockerRef(text)
 	if err != nil {
-		return Reference{}, fmt.Errorf("%.80q is not an image reference", text)
+		return Reference{}, fmt.Errorf("%.80q is not an image reference", withoutLogin(text))
 	}
 	r := Reference{Host: reference.Domain(named), Path: reference.Path(named)}
 	switch named := named.(type) {
@@ -61,6 +61,20 @@ func ParseReference(text string) (Reference, error) {
 		r.Version = named.Tag()
 	}
 	return r, nil
+}
+
+// withoutLogin hides the user and password of a URL that was mistaken for an image reference.
+func withoutLogin(text string) string {
+	name, _, _ := strings.Cut(text, "@sha256:")
+	end := strings.LastIndexByte(name, '@')
+	if end < 0 {
+		return text
+	}
+	scheme, _, hasScheme := strings.Cut(name[:end], "://")
+	if hasScheme && !strings.Contains(scheme, ":") {
+		return scheme + "://xxxxx" + text[end:]
+	}
+	return "xxxxx" + text[end:]
 }
 
 func (r Reference) hasDigest() bool { return strings.Contains(r.Version, ":") }
@@ -158,7 +172,7 @@ func (c *collector) add(text string) Reference {
 	if imageID.MatchString(text) {
 		c.ids[text] = true
 	} else if r, err = ParseReference(text); err != nil {
-		c.invalid[text] = true
+		c.invalid[withoutLogin(text)] = true
 	} else {
 		c.references[r] = true
 		delete(c.inferred, r)
@@ -191,8 +205,8 @@ func (c *collector) readLines(in io.Reader) error {
 		if err := c.count(); err != nil {
 			return err
 		}
-		if c.invalid[line] {
-			return fmt.Errorf("line %d: %.80q is not an image reference; %s", c.occurrences, line, acceptedForms)
+		if len(c.invalid) > 0 {
+			return fmt.Errorf("line %d: %.80q is not an image reference; %s", c.occurrences, withoutLogin(line), acceptedForms)
 		}
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {

@@ -174,6 +174,22 @@ func TestLongNamesAreNotKeptInMemory(t *testing.T) {
 	require.Len(t, list.Invalid, names)
 }
 
+func TestMistakesHideLogins(t *testing.T) {
+	for text, shown := range map[string]string{
+		"https://bob:s3cr3t@host/base:1": "https://xxxxx@host/base:1",
+		"bob:s3@c/r3t@host/base":         "xxxxx@host/base",
+		"host/base@sha256:short":         "host/base@sha256:short",
+	} {
+		_, err := Read(strings.NewReader(text))
+		require.ErrorContains(t, err, `"`+shown+`"`)
+		_, err = ParseReference(text)
+		require.ErrorContains(t, err, `"`+shown+`"`)
+		list, err := Read(strings.NewReader("[" + pod("r.test/app:1", "") + "," + pod(text, "") + "]"))
+		require.NoError(t, err)
+		require.Equal(t, []string{shown}, list.Invalid)
+	}
+}
+
 // The server parses the references again, and must arrive at the same images.
 func FuzzRead(f *testing.F) {
 	for _, seed := range []string{pod("a:1", "docker-pullable://b@sha256:HASH"), `{"items": [{"containers": [1, null]}]}`, "a\r\n[::1]:5/b:1", "\xff\xfea\x00", "LOCALHOST/a"} {
