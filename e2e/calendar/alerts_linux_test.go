@@ -64,9 +64,6 @@ func testAlerts(t *testing.T, members int) {
 		u.bucket.Intercept(nil)
 		u.awaitEnd("backup-behind")
 
-		if members > 1 { // Unlike a single server's, a member's full disk need not stay critical.
-			return
-		}
 		other := filepath.Join(u.disks[0], "other")
 		require.ErrorIs(t, os.WriteFile(other, make([]byte, smallDiskSize), 0o600), syscall.ENOSPC)
 		_ = u.pick(0).ci.TryPushBlob("private/app", registrytest.Layer(imagestest.Random(1<<20, 1))) // It meets the full disk.

@@ -249,7 +249,13 @@ func (s *KV) ReadOnly() []uint32 { return s.own.ReadOnly() }
 func (s *KV) LastRefusal() time.Time { return s.own.LastRefusal() }
 
 // RetryRefused tests whether a full or read-only disk accepts writes again.
-func (s *KV) RetryRefused(ctx context.Context) { s.own.RetryRefused(ctx) }
+func (s *KV) RetryRefused(ctx context.Context) {
+	// The test write needs less room than checkWritable demands, so it could succeed while pushes
+	// still fail.
+	if s.records.HasRoom(0) {
+		s.own.RetryRefused(ctx)
+	}
+}
 
 // Groups implements kv.Store.
 func (s *KV) Groups() []uint32 { return []uint32{s.group} }
