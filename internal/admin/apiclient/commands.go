@@ -49,19 +49,32 @@ func (c Commands) Space(ctx context.Context, q imageadmin.SpaceQuery) (*imageadm
 	return Get(ctx, c.client, ops.Space, ops.SpaceRequest(q))
 }
 
-// Remove removes images. It removes none unless the login may remove all.
+// Remove removes images. It removes none unless the login may remove all. It sends opt.Yes only if
+// the registry asks for it, because earlier versions refuse the parameter.
 func (c Commands) Remove(ctx context.Context, wanted []images.ImageRef, opt imageadmin.RemoveOptions) (*imageadmin.Removals, error) {
 	names := make([]string, len(wanted))
 	for i, image := range wanted {
 		names[i] = image.String()
 	}
-	result, err := Do(ctx, c.client, ops.Remove, ops.RemoveRequest{Images: names, DryRun: opt.DryRun, Yes: opt.Yes})
+	request := ops.RemoveRequest{Images: names, DryRun: opt.DryRun}
+	result, err := Do(ctx, c.client, ops.Remove, request)
+	if opt.Yes && result != nil && result.NeedsYes {
+		request.Yes = true
+		result, err = Do(ctx, c.client, ops.Remove, request)
+	}
 	return cmp.Or(result, new(imageadmin.Removals)), err
 }
 
-// RemoveRepository removes a repository in one request, so it reports no progress.
+// RemoveRepository removes a repository in one request, so it reports no progress. It treats
+// opt.Yes as Remove does.
 func (c Commands) RemoveRepository(ctx context.Context, repository string, opt imageadmin.RemoveOptions, _ imageadmin.Progress) (*imageadmin.RemovedRepository, error) {
-	return Do(ctx, c.client, ops.RemoveRepository, ops.RemoveRepositoryRequest{Repository: repository, DryRun: opt.DryRun, Yes: opt.Yes})
+	request := ops.RemoveRepositoryRequest{Repository: repository, DryRun: opt.DryRun}
+	result, err := Do(ctx, c.client, ops.RemoveRepository, request)
+	if opt.Yes && result != nil && result.NeedsYes {
+		request.Yes = true
+		return Do(ctx, c.client, ops.RemoveRepository, request)
+	}
+	return result, err
 }
 
 // Undelete restores a tag, an image, or a repository.
