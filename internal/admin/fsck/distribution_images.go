@@ -8,6 +8,7 @@ import (
 	"path"
 	"time"
 
+	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
@@ -197,7 +198,11 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 		return nil
 	}
 	if err != nil {
-		return report(check.Finding{Problem: check.UnreadableManifest, Path: name, Detail: err.Error(), Remedy: "push the image again, or delete the manifest"})
+		remedy := "push the image again, or delete the manifest"
+		if d := digest.Digest(dgst.String()); d.Validate() == nil && d.Algorithm().FromBytes(b) == d {
+			remedy = "the client has pushed an invalid manifest; delete it, and rebuild the image"
+		}
+		return report(check.Finding{Problem: check.UnreadableManifest, Path: name, Detail: err.Error(), Remedy: remedy})
 	}
 	for _, d := range m.Blobs() {
 		f, err := r.checkDistributionLayer(ctx, repository, name, d)

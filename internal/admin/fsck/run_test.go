@@ -241,6 +241,21 @@ func TestRepairRestoresNoDeletedLink(t *testing.T) {
 	}
 }
 
+// Distribution accepts some invalid manifests, which another push would not change.
+func TestInvalidManifestNeedsANewBuild(t *testing.T) {
+	t.Parallel()
+	d := open(t, ellipticstest.Start(t, 1), "1")
+	d.noTrash(t)
+	invalid := fmt.Appendf(nil, `{"schemaVersion":2,"config":{"digest":%q,"size":2},"layers":[{"digest":%[1]q,"size":-1}]}`, digest.FromString("{}"))
+	manifest := digest.FromBytes(invalid)
+	put(t, d, blobData(manifest), invalid)
+	link(t, d, path.Join(distpath.Repositories, "app/_manifests/revisions/sha256", manifest.Encoded(), "link"), manifest)
+	r, err := d.fsck(t.Context(), Options{DryRun: true})
+	require.NoError(t, err)
+	require.Len(t, r.Findings, 1)
+	require.Contains(t, r.Findings[0].Remedy, "rebuild the image")
+}
+
 func TestGraceIsNotTooShort(t *testing.T) {
 	d := open(t, ellipticstest.Start(t, 1), "1")
 	_, err := d.fsck(context.Background(), Options{Grace: time.Hour})
