@@ -92,6 +92,7 @@ func newUnattended(t *testing.T, members int) *unattended {
 	t.Cleanup(receiver.Close)
 	hook := strings.NewReplacer("https://chat.example.com", receiver.URL, "format: chat", "format: cloudevents")
 	sections := hook.Replace(fromManual(t, "guide/06-back-up-and-watch.md")) + servertest.BucketSection(u.bucket.Options) + accessRules
+	require.NotContains(t, sections, "https://", "give the guide's webhook an address on loopback")
 	keys := []string{""}
 	if members > 1 {
 		keys = clusterKeys(t)

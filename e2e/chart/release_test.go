@@ -121,7 +121,6 @@ func (r release) settings(t *testing.T) *config.Settings {
 // useLoopback replaces every address that the registry would listen on or connect to.
 func useLoopback(t *testing.T, c *config.Config) {
 	require.Empty(t, c.Follow, "give the sources an address on loopback")
-	require.Empty(t, c.Notifications.Endpoints, "give the webhooks an address on loopback")
 	other := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(other.Close)
 	c.HTTP.Addr = "127.0.0.1:0"
@@ -129,6 +128,9 @@ func useLoopback(t *testing.T, c *config.Config) {
 	c.HTTP.Host = other.URL
 	for i := range c.Mirror.Registries {
 		c.Mirror.Registries[i].URL = other.URL
+	}
+	for i := range c.Notifications.Endpoints {
+		c.Notifications.Endpoints[i].URL = other.URL
 	}
 	for i := range c.Auth.OIDC {
 		c.Auth.OIDC[i].Issuer = other.URL
