@@ -77,6 +77,8 @@ type CollectReport struct {
 	UnfinishedPushes db.AwaitedBlobs `json:"unfinished_pushes,omitzero"`
 	// Unfinished are uploads that clients can still continue, oldest first.
 	Unfinished []gc.UnfinishedUpload `json:"unfinished_uploads"`
+
+	includesExpired bool
 }
 
 const maxExpired = 10_000
@@ -212,6 +214,7 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store,
 	defer show.End()
 	out := flags.Text(show.Stdout())
 	report := CollectReport{DryRun: run.DryRun, Now: run.Now, Begun: time.Now().UTC(), Retention: []gc.Expired{}, Items: []collectItem{}}
+	report.includesExpired = run.IncludeExpired
 	opt := gc.CollectOptions{RunOptions: run, Compact: s.Compact}
 	opt.Stage = func(name gc.Stage) { show.Update(cli.Stage{Name: string(name)}) }
 	opt.Progress = func(done, all int) {
@@ -364,7 +367,9 @@ func printCollection(w io.Writer, r *CollectReport) {
 		fmt.Fprintf(w, "kept %s of unfinished pushes, which --now can remove after %s\n", cli.Size(p.Bytes), p.Until.Format(time.RFC3339))
 	}
 	local.PrintUnfinished(w, r.Unfinished)
-	if r.FreeBy != nil {
+	if r.FreeBy != nil && r.includesExpired {
+		fmt.Fprintln(w, "some deleted images or unfinished pushes still take space: running images stay restorable, and what clients deleted during this run needs another run")
+	} else if r.FreeBy != nil {
 		flags := "--now"
 		// Even after a run with --now, some deleted images can still take space. If retention rules
 		// deleted them, freeing the space needs --include-expired. If they were deleted while this
