@@ -143,6 +143,14 @@ func TestPurgeFailsWhileAnImageHasALayer(t *testing.T) {
 		require.Equal(t, base.Digest, report.Layers[0].Digest)
 		require.Equal(t, 2, report.Layers[0].Total)
 	}
+
+	secret := registrytest.Layer(registrytest.Tar("key", "a blocked password"))
+	leak := api.Push("app", registrytest.ImageFor("amd64", secret, registrytest.Layer("one")), "1")
+	api.Push("app", registrytest.ImageFor("amd64", secret, registrytest.Layer("two")), "2")
+	s.Run(0, "block add --yes --reason INC-17 "+string(secret.Digest))
+	said := s.Run(cli.StatusProblems, "purge --yes --keep-shared app@"+string(leak.Digest))
+	require.Contains(t, said, "app:2 has the blocked layer")
+	require.NotContains(t, said, "block add")
 }
 
 func TestPurgeDestroysOnlyWhatItNames(t *testing.T) {

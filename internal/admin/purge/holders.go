@@ -1,6 +1,7 @@
 package purge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -25,8 +26,11 @@ type Holders struct {
 	// Layers lists the layers that other images have.
 	Layers []SharedLayer
 	// Remaining lists the images that nobody can accept as unrelated: copies, variants,
-	// descendants, and the build caches with a layer that no other image has.
+	// descendants, the images with a blocked layer, and the build caches with a layer that no other
+	// image has.
 	Remaining []gc.Remaining
+	// HasBlockedLayer means that a block already refuses one of the Layers.
+	HasBlockedLayer bool
 	// Broken lists the deleted images that cannot be restored without the purged blob.
 	Broken []Image
 	// Unsearched lists the repositories that cannot be read completely.
@@ -66,6 +70,10 @@ func (i Image) String() string {
 // FindHolders searches every repository for what a purge has left, or would leave. It reads all
 // manifests, and their configurations if the purged image had one.
 func FindHolders(ctx context.Context, store *images.Store, request gc.Purge, done gc.Purged) (Holders, error) {
+	blocks, err := store.StoredDenylist(ctx)
+	if err != nil {
+		return Holders{}, err
+	}
 	f := newFinder(store, request, done)
 	index := search.New(store, search.Options{Wait: 24 * time.Hour})
 	defer index.Close()
@@ -80,7 +88,7 @@ func FindHolders(ctx context.Context, store *images.Store, request gc.Purge, don
 	if err != nil {
 		return Holders{}, err
 	}
-	h := f.summarize(uses.Copies)
+	h := f.summarize(uses.Copies, blocks)
 	h.Unsearched = uses.Unsearched
 	h.IsCatalogDamaged = uses.IsCatalogDamaged
 	return h, nil
@@ -209,7 +217,7 @@ func (f *finder) layersIn(ctx context.Context, doc *db.Document, build *denylist
 	return layers, nil
 }
 
-func (f *finder) summarize(selected []search.UsedImage) (h Holders) {
+func (f *finder) summarize(selected []search.UsedImage, blocks *denylist.List) (h Holders) {
 	matchOf := func(u search.UsedImage) match {
 		m := f.matches[db.Object{Repository: u.Repository, Digest: u.Digest}]
 		m.isBuildCache = f.done.Manifest && (m.isBuildCache || u.BuildCache)
@@ -237,6 +245,10 @@ func (f *finder) summarize(selected []search.UsedImage) (h Holders) {
 		}
 		for _, d := range m.layers {
 			layers[d] = SharedLayer{Digest: d, Images: appendLimited(layers[d].Images, image), Total: layers[d].Total + 1}
+			if blocks.OfLayer(denylist.Place{Repository: u.Repository}, d) != nil {
+				h.HasBlockedLayer = true
+				m.reason = cmp.Or(m.reason, "has the blocked layer "+string(d))
+			}
 			if m.reason == "" && !inOrdinaryImage[d] {
 				m.reason = "is a build cache"
 			}

@@ -104,10 +104,10 @@ deleted images that can no longer be restored.
 
 While a layer stays readable in any repository, in the files of a replaced Distribution
 registry, or with --backups as an old version in the bucket, the command names the place,
-and exits with status 1. Remove it there, and repeat the command. Repeating it also
-finishes an interrupted purge. --keep-shared accepts the layers of other images, such as a
-base, but never a copy, an image that is built on the purged one, or a layer that only
-build caches have.
+and exits with status 1. Purge it there, because "rm" keeps the layers, and repeat the
+command. Repeating it also finishes an interrupted purge. --keep-shared accepts the layers
+of other images, such as a base, but never a copy, an image that is built on the purged
+one, a blocked layer, or a layer that only build caches have.
 
 The registry's bucket keeps the blobs for bucket.history. --backups deletes them there
 too, even if the registry no longer has them, and names the snapshots that lose images.
@@ -256,7 +256,7 @@ func findHolders(t *bucketTool, request gc.Purge, done gc.Purged, report *PurgeR
 			fmt.Fprintf(t.text(), "  %s\n", image)
 		}
 	}
-	if len(h.Layers) > 0 {
+	if len(h.Layers) > 0 && !h.HasBlockedLayer {
 		fmt.Fprintln(t.text(), `to stop all downloads of a leaked file, run "block add IMAGE --file PATH" on an image that has it`)
 	}
 	for _, image := range h.Broken {
@@ -309,7 +309,7 @@ func findLeftovers(t *bucketTool, request gc.Purge, report *PurgeReport, scope p
 	}
 	switch {
 	case len(places) > 0:
-		return staysReadable("in " + firstOf(places) + "; purge or delete it there, and repeat the command")
+		return staysReadable("in " + firstOf(places) + "; purge it there, or delete the tag or file that is named as the cause, and repeat the command")
 	case len(report.Layers) > 0 && !scope.keepShared:
 		return staysReadable("in other images, which share " + cli.Plural(len(report.Layers), "layer") +
 			"; purge those images too, or add --keep-shared if these layers hold nothing that must go")
