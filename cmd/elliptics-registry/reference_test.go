@@ -59,7 +59,7 @@ These cases differ:
 | ~import-v1~ | It skips the private repositories, imports the others, and exits with status 1. |
 | ~rm~, ~repository rm~ | They act at once, unless an image is running. They then remove nothing, and exit with status 2. |
 | ~rm --free~ | It asks on a terminal. In a script, it exits with status 2. |
-| ~import~ | It skips the repositories that would make retention delete existing tags, imports the others, and exits with status 1. |
+| ~import~ | It skips the repositories that would make retention delete existing tags, imports the others, and exits with status 1. Before a conversion, it asks on a terminal, and acts at once in a script. |
 | ~team retention rm --all~ | It acts at once, because a team without rules loses no tags. |
 
 The help of a destructive command says what it removes, and whether that can be undone. These flags can lose data, so read that help first:

@@ -80,7 +80,8 @@ It also lists the logins that exist only here, or that differ from the source.
 
 Without SOURCE, the command converts the registry's own storage in place from the layout
 of CNCF Distribution, which the storage driver uses. Layers are not copied. The
-conversion cannot be undone, so copy the data first.` + cli.ExitHelp
+conversion cannot be undone, so copy the data first. On a terminal, the command asks
+for confirmation unless you pass --yes.` + cli.ExitHelp
 
 const importExamples = `  elliptics-registry import https://harbor.example.com shop --tags 'v*'
   elliptics-registry import /var/lib/registry --dry-run
@@ -138,7 +139,7 @@ func Import() *cobra.Command {
 	f.registry.add(cmd)
 	fs := cmd.Flags()
 	fs.BoolVar(&f.options.Overwrite, "overwrite", false, "also replace tags that were pushed to this registry")
-	fs.BoolVar(&f.options.Displace, "yes", false, "also import the repositories that would make retention delete existing tags")
+	fs.BoolVar(&f.options.Displace, "yes", false, "also import the repositories that would make retention delete existing tags; without SOURCE, convert without asking")
 	fs.BoolVar(&f.options.IncludePurged, "include-purged", false, includePurgedUsage)
 	fs.BoolVar(&f.options.NoTags, "no-tags", false, "import the images without setting tags, as to restore the layers of an earlier export")
 	cli.DryRunVar(fs, &f.options.DryRun, "only list what would be imported")

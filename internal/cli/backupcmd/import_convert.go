@@ -66,6 +66,10 @@ func (f *importFlags) convert(cmd *cobra.Command) error {
 		}
 		if !f.options.DryRun {
 			warnOfConversion(cmd.ErrOrStderr(), settings.Storage)
+			isConfirmed := cli.IsGiven(cmd.Flags(), "yes") || !cli.CanAsk(cmd) || cli.AskToContinue(cmd)
+			if !isConfirmed {
+				return errors.New("canceled; nothing was converted")
+			}
 		}
 		show := cli.StartProgress(cmd, f.report.Quiet)
 		defer show.End()
@@ -94,7 +98,7 @@ func warnOfConversion(w io.Writer, p config.Parameters) {
 		where = p.Embedded
 	}
 	fmt.Fprintf(w, "Earlier versions, and other registries with the storage driver, will no longer see these images.\n"+
-		"To be able to go back, press Ctrl-C now, stop the registry, and copy %s first.\n", where)
+		"The conversion cannot be undone. To be able to go back, stop the registry, and copy %s first.\n", where)
 	if p.Embedded == "" {
 		fmt.Fprintln(w, "Stop those registries first: whatever they store meanwhile needs another run.")
 	}
@@ -121,6 +125,7 @@ func printConverted(w io.Writer, r *upgrade.Report, quiet bool) {
 	if r.DryRun {
 		verb = "would convert"
 	}
-	fmt.Fprintf(w, "%s %d repositories with %d manifests, %d tags, %d blobs, and %d unfinished uploads\n",
-		verb, r.Repositories, r.Manifests, r.Tags, r.Blobs, r.Uploads)
+	count := func(n int64, thing string) string { return cli.Plural(int(n), thing) }
+	fmt.Fprintf(w, "%s %s with %s, %s, %s, and %s\n", verb,
+		count(r.Repositories, "repository"), count(r.Manifests, "manifest"), count(r.Tags, "tag"), count(r.Blobs, "blob"), count(r.Uploads, "unfinished upload"))
 }

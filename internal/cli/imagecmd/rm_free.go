@@ -1,11 +1,8 @@
 package imagecmd
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
-	"os"
-	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
@@ -43,23 +40,13 @@ func (r *rmRun) confirmFree() error {
 	if r.yes {
 		return nil
 	}
-	if !cli.IsTerminal(os.Stdin) || !cli.IsTerminal(r.cmd.ErrOrStderr()) {
+	if !cli.CanAsk(r.cmd) {
 		return cli.Usagef("nothing was removed, because --free cannot be undone; without a terminal, it needs --yes")
 	}
-	r.cmd.PrintErr("Continue? [y/N] ")
-	answers := make(chan string, 1)
-	go func() { // Ctrl-C cancels the context, but does not interrupt the read.
-		line, _ := bufio.NewReader(os.Stdin).ReadString('\n')
-		answers <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case answer := <-answers:
-		if answer == "y" || answer == "yes" {
-			return nil
-		}
-	case <-r.cmd.Context().Done():
+	if !cli.AskToContinue(r.cmd) {
+		return errors.New("canceled; nothing was removed")
 	}
-	return errors.New("canceled; nothing was removed")
+	return nil
 }
 
 func (r *rmRun) freeQuota(repository string) error {

@@ -94,6 +94,9 @@ func (c *collection) run(ctx context.Context) error {
 
 // checkGroups fails if a read could miss a record.
 func (c *collection) checkGroups(ctx context.Context) error {
+	if err := CheckAllListed(ctx, c.records); err != nil {
+		return err
+	}
 	err := c.records.Check(ctx)
 	if err == nil {
 		err = c.records.VerifyBalanced(ctx)
@@ -104,9 +107,6 @@ func (c *collection) checkGroups(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("garbage collection needs every group: %w", err)
 	}
-	if err := CheckAllListed(ctx, c.records); err != nil {
-		return err
-	}
 	return c.records.CheckComplete(ctx)
 }
 
@@ -115,7 +115,8 @@ func (c *collection) checkGroups(ctx context.Context) error {
 func CheckAllListed(ctx context.Context, records *store.Records) error {
 	groups := records.Groups()
 	if expected := groups.ExpectedGroups(ctx); len(groups.IDs) < expected {
-		return &quorum.OmittedError{Listed: len(groups.IDs), Expected: expected, Removed: groups.Properties.RemovedGroups}
+		recorded := expected + groups.Properties.RemovedGroups // The message states this number.
+		return &quorum.OmittedError{Listed: len(groups.IDs), Expected: recorded}
 	}
 	return nil
 }

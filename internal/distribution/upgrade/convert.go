@@ -25,7 +25,8 @@ import (
 
 // ErrNeeded means that the storage has images in Distribution's layout.
 var ErrNeeded = errors.New("the storage holds images in the layout of CNCF Distribution and of early versions of serve; " +
-	"convert them once with elliptics-registry import, with the same --config")
+	"elliptics-registry import, with the same --config, converts them for serve and its commands, " +
+	"but that cannot be undone, and Distribution then sees an empty registry")
 
 // top is the root directory of Distribution's data.
 const top = "docker"
