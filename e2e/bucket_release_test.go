@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -38,7 +39,8 @@ func TestReleasesRestoreEachOther(t *testing.T) {
 		if step.byCommand {
 			must(t, nil, step.program, "restore", fake.Options.URL, "--claim", "--tokens", "--config", config)
 		}
-		p := startProgram(t, step.program, nil, registryLine, "serve", "--restore", "--listen", "127.0.0.1:0", "--config", config)
+		restore := fmt.Sprint("--restore=", len(pushed) > 0) // The first registry has nothing to restore.
+		p := startProgram(t, step.program, nil, registryLine, "serve", restore, "--listen", "127.0.0.1:0", "--config", config)
 		alice := p.api(t).As("alice", "secret")
 		for tag, want := range pushed {
 			require.NoError(t, alice.TryPull("shop/app", tag, want))
