@@ -14,7 +14,7 @@ import (
 
 // variableOutput matches the parts of a command's output that differ between runs: digests, times,
 // sizes, token IDs, passwords, and the version.
-var variableOutput = regexp.MustCompile(`sha256:[0-9a-f]{12,64}|\d{4}-\d\d-\d\dT[\d:.-]+Z|[\d.]+ (Ki|Mi|Gi)?B\b|\b[0-9a-f]{16}\b|\b[a-zA-Z2-7]{26}\b|(?m:^elliptics-registry \S+.*)`)
+var variableOutput = regexp.MustCompile(`sha256:[0-9a-f]{12,64}|\d{4}-\d\d-\d\dT[\d:.-]+Z|on \d{4}-\d\d-\d\d|[\d.]+ (Ki|Mi|Gi)?B\b|\b[0-9a-f]{16}\b|\b[a-zA-Z2-7]{26}\b|(?m:^elliptics-registry \S+.*)`)
 
 // stableOutput returns the words of a command's output, with placeholders for the variable parts.
 func stableOutput(output string) string {

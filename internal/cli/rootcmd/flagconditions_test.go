@@ -17,7 +17,7 @@ import (
 func TestDependentFlagsHaveACondition(t *testing.T) {
 	t.Parallel()
 	checkedByTheCommand := []string{"cluster status --timeout", "export --keep", "garbage-collect --include-expired", "import --password-file", "merge --node", "undelete --cleanup"}
-	independent := []string{"elliptics iterate --to", "fsck --dry-run", "health --listen", "import --connections", "merge --dry-run", "node --listen", "rm --yes"}
+	independent := []string{"elliptics iterate --to", "fsck --dry-run", "health --listen", "import --connections", "merge --dry-run", "node --listen", "rm --yes", "user add --adopt"}
 	otherFlag := regexp.MustCompile(`--[a-z]`)
 	root := New()
 	var visit func(cmd *cobra.Command)
