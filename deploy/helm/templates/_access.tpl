@@ -95,7 +95,12 @@ not need it. It is not a key of config.yml, because the two differ for a store t
 {{- end -}}
 {{- if not $rules -}}
 {{- if not $v.auth.teams -}}
-{{- $_ := set $images "push" (list "users") -}}
+{{- $pushers := list "users" -}}
+{{- /* "users" may exclude an issuer's logins, but its administrators must reach the images. */ -}}
+{{- range $admins -}}
+{{- if and (contains ":" (toString .)) (not (hasPrefix "robot:" (toString .))) -}}{{- $pushers = append $pushers . -}}{{- end -}}
+{{- end -}}
+{{- $_ := set $images "push" $pushers -}}
 {{- end -}}
 {{- if $v.auth.anonymousPull -}}
 {{- $_ := set $images "pull" (list "anonymous") -}}
