@@ -24,7 +24,6 @@ import (
 
 // onGarbage plays a scenario on a result of withGarbage.
 func onGarbage(t *testing.T, options hostOptions, play func(s *site)) {
-	longtest.Skip(t)
 	h := newHostWith(t, options)
 	onGroups(t, h, func(m *model) { play(withGarbage(m.t, h, m.groups.Groups()...)) })
 }
