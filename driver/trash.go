@@ -43,7 +43,7 @@ func (d *fileDriver) emptyTrashUnlessPaused(ctx context.Context, gap *clockGap) 
 }
 
 // clockGap keeps a clock that is ahead from emptying the trash, which also lists the chunks of
-// running uploads. Such a clock looks like a gap since the trash was last emptied, as downtime does.
+// running uploads. Such a clock looks like a gap since the trash was last emptied, like downtime.
 type clockGap struct {
 	noticed time.Time // with a reading of the monotonic clock; zero without a gap
 }

@@ -125,7 +125,7 @@ type storeSignIn struct {
 func TestSignInsOfEarlierVersion(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	dir, want := storeOf(t, "1764a646-signins")
+	dir, want := storeOf(t, "1764a646-signins") //nolint:misspell // This is the archive's name.
 	store, closeStore := openArchivedStore(t, dir)
 	archived := tokens.New(store.DB().Records(), tokens.Options{ReadOnly: true, Now: func() time.Time { return want.Archived }})
 	require.Len(t, want.SignIns, 2)

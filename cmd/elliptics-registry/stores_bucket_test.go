@@ -172,8 +172,8 @@ func TestBucketWithoutAccountsOfEarlierVersion(t *testing.T) {
 	requireAnswers(t, address, want.Answers)
 }
 
-// The settings that an earlier version has saved in its bucket show its rules, and refuse a recovery
-// with another setup.
+// The settings that an earlier version has saved in its bucket show its rules, and refuse a
+// recovery with another setup.
 func TestSavedSettingsOfEarlierVersion(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

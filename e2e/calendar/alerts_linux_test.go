@@ -31,12 +31,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
-func TestAlertsOfServer(t *testing.T) { testAlerts(t, 1) }
+func TestAlertsOfServer(t *testing.T) {
+	longtest.Skip(t)
+	testAlerts(t, 1)
+}
 
-func TestAlertsOfCluster(t *testing.T) { testAlerts(t, 3) }
+func TestAlertsOfCluster(t *testing.T) {
+	longtest.Skip(t)
+	testAlerts(t, 3)
+}
 
 func testAlerts(t *testing.T, members int) {
-	longtest.Skip(t)
 	mountSmallDisk(t) // A skip in the child process would look like a pass.
 	t.Parallel()
 	clocktest.Test(t, func(t *testing.T) {

@@ -117,7 +117,8 @@ func (o Operator) planEntries(ctx context.Context, p *Plan, uses *search.Uses, s
 		p.blocks = blocks
 		p.refusesLaterBuilds = len(ofBases) > 0
 		if len(parts) < len(all) {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("the list of blocks has no room for the digests of the %d stored images that are built on it, so they are refused only while their configurations can be read", len(uses.Descendants)))
+			p.Warnings = append(p.Warnings, fmt.Sprintf("the list of blocks has no room for the digests of the %d stored images that are built on it, "+
+				"so they are refused only while their configurations can be read", len(uses.Descendants)))
 		}
 		return nil
 	}

@@ -1,5 +1,5 @@
-// Package groupcheck detects the problems of Elliptics groups that both the registry and the storage
-// driver report.
+// Package groupcheck detects the problems of Elliptics groups that both the registry and the
+// storage driver report.
 package groupcheck
 
 import (

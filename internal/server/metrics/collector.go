@@ -172,7 +172,7 @@ func (c *collector) stores(ch chan<- prometheus.Metric) {
 			continue
 		}
 		name := groupName(s.Group)
-		storemetrics.CollectDisk(ch, storemetrics.Disk{Group: s.Group, Size: int64(s.DiskBytes), Free: int64(s.FreeBytes)})
+		storemetrics.CollectDisk(ch, storemetrics.Disk{Group: s.Group, Size: s.DiskBytes, Free: s.FreeBytes})
 		ch <- gauge(storeBytes, float64(s.Bytes), name)
 		ch <- gauge(storeLive, float64(s.LiveBytes), name)
 		ch <- gauge(storeRecords, float64(s.Records), name)

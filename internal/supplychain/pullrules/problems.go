@@ -36,7 +36,8 @@ func (f Forecast) Problems() (list []problem.Problem) {
 	for _, rule := range slices.Sorted(maps.Keys(f.Counts)) {
 		if n := f.Counts[rule][Upcoming] + f.Counts[rule][Reported]; n > 0 {
 			list = append(list, willRefuse.New(fmt.Sprintf("Recently pulled images that the pull rule %q will refuse within 14 days, or would if it were enforced: %d.", rule, n),
-				"Sign or rebuild the images on the web page Refused pulls. An exception tolerates an image until it expires, and the image counts here during the exception's last 14 days.").WithDeadline())
+				"Sign or rebuild the images on the web page Refused pulls. "+
+					"An exception tolerates an image until it expires, and the image counts here during the exception's last 14 days.").WithDeadline())
 		}
 	}
 	return list

@@ -262,7 +262,8 @@ func explainRefusal(err error) string {
 	}
 	switch {
 	case errors.Is(err, tokens.ErrTooManyGroups):
-		return "Your sign-in cannot be stored, because you have too many groups. Until one succeeds, your sessions and tokens have no groups. Ask an administrator to let the issuer send only the groups that the registry needs."
+		return "Your sign-in cannot be stored, because you have too many groups. Until one succeeds, your sessions and tokens have no groups. " +
+			"Ask an administrator to let the issuer send only the groups that the registry needs."
 	case errors.Is(err, tokens.ErrInvalid):
 		return `Your sign-in cannot be stored, because your user name is too long. Ask an administrator to choose another claim as "user" in auth.oidc.`
 	}
