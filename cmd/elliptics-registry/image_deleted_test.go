@@ -14,7 +14,7 @@ import (
 func TestLsDeletedHasThePermissionsOfThePage(t *testing.T) {
 	longtest.Skip(t)
 	s := newDailySite(t, 1)
-	for _, line := range []string{"rm shop/app:a", "repository rm shop/web", "repository rm private/app"} {
+	for _, line := range []string{"rm shop/app:a", "repository rm shop/web --yes", "repository rm private/app"} {
 		s.Locally(line).Expect(t, 0)
 	}
 	robot := "robot:" + strings.TrimSpace(s.Locally("token create --for robot:ci").Out)
