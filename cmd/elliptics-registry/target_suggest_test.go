@@ -56,7 +56,7 @@ func TestPrintedCommandsWork(t *testing.T) {
 			})
 			before := s.Stored()
 			for _, line := range []string{
-				"rm URL shop/app:latest", "rm URL public/base:1", "rm URL shop/app@HEX", "rm URL private/app --untagged", "repository rm URL shop/web",
+				"rm URL shop/app:latest", "rm URL public/base:1", "rm URL shop/app@HEX", "rm URL private/app --untagged", "repository rm URL shop/web --yes",
 			} {
 				removal := run(line)
 				require.NotEqual(t, before, s.Stored(), line)
