@@ -22,6 +22,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
@@ -50,11 +52,12 @@ func testAlerts(t *testing.T, members int) {
 			u.pick(build).ci.Push("private/app", registrytest.Image(fmt.Sprint(build)), "latest")
 			u.pass(6*day-time.Minute, time.Minute)
 		}
-		u.pass(day, 14*time.Minute)
+		u.pass(day, longStep, 2*time.Minute)
 		u.expect()
 		u.pass(time.Minute, time.Minute, 5*time.Minute)
 		u.expect("started certificate-expiring")
 		u.boot(t, 0)
+		u.awaitBackup()
 		u.pass(2*time.Minute, time.Minute, 25*time.Minute)
 		u.expect()
 		u.renew(90)
@@ -62,19 +65,24 @@ func testAlerts(t *testing.T, members int) {
 
 		u.bucket.Refuse(http.StatusForbidden, "AccessDenied")
 		u.pick(0).ci.Push("private/app", registrytest.Image("unsaved"), "latest")
-		u.pass(time.Minute, time.Minute, 12*time.Minute)
+		u.backup = bucket.StateFailing
+		u.awaitBackup()
+		u.pass(time.Minute, time.Minute, longStep)
 		u.expect()
 		u.passMinutes(5)
 		u.expect("started backup-behind")
 		u.bucket.Intercept(nil)
+		u.backup = bucket.StateInSync
 		u.awaitEnd("backup-behind")
 
+		u.backup = "" // It may fail without space.
 		other := filepath.Join(u.disks[0], "other")
 		require.ErrorIs(t, os.WriteFile(other, make([]byte, smallDiskSize), 0o600), syscall.ENOSPC)
 		_ = u.pick(0).ci.TryPushBlob("private/app", registrytest.Layer(imagestest.Random(1<<20, 1))) // It meets the full disk.
 		u.passMinutes(3)
 		u.expect("started storage-full")
 		require.NoError(t, os.Remove(other))
+		u.backup = bucket.StateInSync
 		u.awaitEnd("storage-full")
 	})
 }
@@ -86,13 +94,14 @@ type unattended struct {
 	disks        []string
 	certificates string // the directory
 	bucket       *s3test.Server
+	backup       bucket.State // the state that each step waits for, or ""
 
 	mu       sync.Mutex
 	received []string
 }
 
 func newUnattended(t *testing.T, members int) *unattended {
-	u := &unattended{t: t, certificates: t.TempDir(), bucket: s3test.NewServer(t)}
+	u := &unattended{t: t, certificates: t.TempDir(), bucket: s3test.NewServer(t), backup: bucket.StateInSync}
 	receiver := httptest.NewServer(u)
 	t.Cleanup(receiver.Close)
 	hook := strings.NewReplacer("https://chat.example.com", receiver.URL, "format: chat", "format: cloudevents")
@@ -116,6 +125,7 @@ func newUnattended(t *testing.T, members int) *unattended {
 		u.disks = append(u.disks, disk)
 	}
 	u.boot(t, 0)
+	u.awaitBackup()
 	return u
 }
 
@@ -146,8 +156,37 @@ func (u *unattended) pass(steps ...time.Duration) {
 				assert.Eventually(u.t, func() bool { return c.Status(u.t.Context()).MayFail >= 0 }, time.Minute, 10*time.Millisecond)
 			}
 		})
+		u.awaitBackup()
 		require.Eventually(u.t, areRoundsFinished, time.Minute, 10*time.Millisecond)
 	}
+}
+
+// longStep cannot make a backup that is in sync, and thus at most two minutes old, lag by 15. After
+// a longer step, one round may see that lag, so a shorter step must follow.
+const longStep = 12 * time.Minute
+
+// awaitBackup waits until the backup has the state u.backup, and every member's status knows that.
+// A step that came sooner would age the backup further, and turn a brief lag into a lasting one.
+func (u *unattended) awaitBackup() {
+	if u.backup == "" {
+		return
+	}
+	for _, s := range u.machines {
+		store := servertest.Images(u.t, s.server.Storage())
+		for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(10 * time.Millisecond) {
+			stored, err := bucket.ReadStatus(u.t.Context(), store)
+			if err == nil && stored.State == u.backup && s.hasProblem("backup-behind") == (u.backup == bucket.StateFailing) {
+				break
+			}
+			require.True(u.t, time.Now().Before(deadline), "the backup is %q instead of %q: %v", stored.State, u.backup, err)
+		}
+	}
+}
+
+func (s *site) hasProblem(code string) bool {
+	var status problem.Status
+	s.ci.GetJSON("/ui/status", &status)
+	return slices.ContainsFunc(status.Problems, func(p problem.Problem) bool { return p.Code == code })
 }
 
 // areRoundsFinished reports whether no member is deciding about its messages. A member whose round
@@ -173,7 +212,7 @@ func (u *unattended) expect(want ...string) {
 func (u *unattended) awaitEnd(code string) {
 	u.t.Helper()
 	u.passMinutes(3)
-	u.pass(slices.Repeat([]time.Duration{14 * time.Minute}, 4)...) // The backup may lag by 15.
+	u.pass(longStep, longStep, longStep, longStep, 8*time.Minute)
 	u.expect()
 	u.passMinutes(5)
 	u.expect("ended " + code)
