@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/servertest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
@@ -119,6 +120,26 @@ func TestNewFileFromInitOpensNothing(t *testing.T) {
 
 	file, data := initialize("--bucket", "s3://images/production")
 	clitest.RunProgram(t, env, "restore", "s3://images/production", "--claim", "--tokens", "--data", data).Expect(t, 0)
+	requireRefused(otherSetup, serve(file)...)
+
+	const advice = "has had access rules, so the registry refuses this new file"
+	for _, command := range [][]string{
+		{"import", export, "--tokens"}, {"import", export, "--logins-only"}, {"restore", "s3://images/production", "--drill", "--tokens"},
+	} {
+		dir := t.TempDir()
+		file, data = filepath.Join(dir, "config.yml"), filepath.Join(dir, config.DefaultData)
+		if command[2] == "--logins-only" { // It creates no store.
+			clitest.MustRun(t, "import", export, "--data", data)
+		}
+		clitest.RunProgram(t, env, append(command, "--data", data)...).Expect(t, 0)
+		clitest.MustRun(t, "check-config", clitest.ConfigWith(t, "embedded: "+data))
+		require.Contains(t, clitest.MustRun(t, "init", "localhost", "--tls", "proxy", "--config", file).Out, advice, command)
+		requireRefused(otherSetup, serve(file)...)
+	}
+	require.NotContains(t, clitest.MustRun(t, "init", "localhost", "--tls", "proxy", "--config", filepath.Join(t.TempDir(), "config.yml")).Out, advice)
+
+	file, _ = initialize()
+	clitest.RunProgram(t, env, "restore", "s3://images/production", "--drill", "--tokens", "--config", file).Expect(t, 0)
 	requireRefused(otherSetup, serve(file)...)
 
 	file, data = initialize()

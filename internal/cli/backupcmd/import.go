@@ -228,7 +228,7 @@ func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.St
 		}
 		if f.tokens {
 			f.restored = tokens.NewTally(tokens.New(s.Store(), tokens.Options{}))
-			f.options.Tokens = f.restored.Restore
+			f.options.Tokens = requiringRules(settings, isUnprotectedTeam(settings), f.restored.Restore)
 			f.options.CheckToken = func(stored []byte) error { return checkTeamIsClosed(settings.Policy.Access, stored) }
 			f.options.Uses = func(ctx context.Context, saved []*statefile.Entry) error {
 				return lastuse.Restore(ctx, s.Store(), saved)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,14 +19,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/logins"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access/teams"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/trail"
 )
@@ -82,6 +81,11 @@ func (f *importFlags) importLogins(cmd *cobra.Command, args []string) error {
 	var copied int
 	var trailErr error
 	err = local.WithImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
+		if !f.options.DryRun && slices.ContainsFunc(backup.Tokens, isUnprotectedTeam(settings)) {
+			if err := requireRules(settings); err != nil {
+				return err
+			}
+		}
 		err := local.WithAudit(settings, f.options.DryRun, &access.Record{Action: "import --logins-only", Source: source}, func() (err error) {
 			report, err = run(ctx, store, backup)
 			return err
@@ -109,19 +113,6 @@ func (f *importFlags) importLogins(cmd *cobra.Command, args []string) error {
 	}
 	if n := len(report.Skipped); n > 0 {
 		return cli.ProblemsError{Err: fmt.Errorf("cannot import %s for the reasons above; create those again that you need here", cli.Plural(n, "login"))}
-	}
-	return nil
-}
-
-// checkTeamIsClosed refuses a team among the tokens of a backup if "team create" would refuse it,
-// because a rule opens its namespace. rules may be nil.
-func checkTeamIsClosed(rules *policy.Access, stored []byte) error {
-	namespace := teams.SavedNamespace(stored)
-	if rules == nil || namespace == "" {
-		return nil
-	}
-	if err := rules.CheckNamespace(namespace); err != nil {
-		return cli.Usagef("nothing was imported, because the backup has a team, and %w", err)
 	}
 	return nil
 }

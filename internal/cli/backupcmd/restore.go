@@ -113,6 +113,7 @@ func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
 	f.options.Quotas = settings.Policy
 	f.options.Admit = local.Admission(settings)
 	f.options.RefuseLogins = f.options.Claim && !cmd.Flags().Changed("tokens")
+	isUnprotected := isUnprotectedTeam(settings)
 	// Restore into a single server even if the configuration describes a cluster. Also disable the
 	// policies, because they could refuse images that the original registry had accepted.
 	settings.Storage.Cluster = nil
@@ -121,11 +122,11 @@ func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
 	settings.Config.Bucket.URL = args[0]
 	f.options.Rate, f.options.TempDir = int64(f.rate), settings.Storage.Embedded
 	return local.WithImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
-		return f.restore(&bucketTool{cmd, settings, s, store, &f.report}, b)
+		return f.restore(&bucketTool{cmd, settings, s, store, &f.report}, b, isUnprotected)
 	})
 }
 
-func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
+func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket, isUnprotectedTeam func(stored []byte) bool) error {
 	if t.settings.Storage.Embedded != "" && !t.isAlone() {
 		return cli.Usagef("a registry is running on %s; restore into an empty directory that no registry uses", t.settings.Storage.Embedded)
 	}
@@ -155,6 +156,9 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	if f.tokens {
 		restored = tokens.NewTally(tokenStore)
 		f.options.Tokens = restored.Restore
+		if f.drill { // A claim inherits the backup's marker instead.
+			f.options.Tokens = requiringRules(t.settings, isUnprotectedTeam, restored.Restore)
+		}
 	}
 	groups := t.storage.Store().Groups()
 	groups.AwaitEveryGroup()

@@ -30,7 +30,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/exposure"
 )
 
 // initTemplates holds the templates "config", for the configuration file, "scanner", for the
@@ -75,6 +77,7 @@ type setup struct {
 	// LocalAddr is the value of http.addr that would accept only local clients. It is set only if
 	// Host is a loopback address, and the registry listens on all interfaces of this machine.
 	LocalAddr string
+	HadRules  bool // Data has had other access rules, so the registry refuses the new file
 }
 
 // Init returns the command "init".
@@ -124,6 +127,9 @@ container image. Exit status: 0 success, 1 failed, 2 wrong usage.`,
 				if err := s.prepareScanner(templates); err != nil {
 					cmd.PrintErrf("warning: %v; for scans, set SCAN_URL=https://%s in that file\n", err, s.Address)
 				}
+			}
+			if written, err := local.LoadConfig(s.Config); err == nil { // The start reports any error.
+				s.HadRules = errors.As(server.CheckMarker(written), new(exposure.Refusal))
 			}
 			return templates.ExecuteTemplate(cmd.OutOrStdout(), "steps", &s)
 		},

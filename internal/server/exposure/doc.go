@@ -28,10 +28,12 @@
 // # Backups
 //
 // A backup in a bucket carries the marker, which a recovery checks before it claims the bucket.
-// That recovery, "restore --claim", and "bucket claim" add it to the store's marker. Drills and
-// exports get none. A backup without a marker is taken to have had logins if it holds tokens,
-// accounts, or teams, or if its bucket has an audit trail. It does not reveal whether there were
-// access rules.
+// That recovery, "restore --claim", and "bucket claim" add it to the store's marker. A backup
+// without a marker is taken to have had logins if it holds tokens, accounts, or teams, or if its
+// bucket has an audit trail. It does not reveal whether there were access rules.
+//
+// Drills and imports inherit no marker. If they restore teams that their configuration does not
+// protect, they record only the need for access rules, so a start without logins remains possible.
 package exposure
 
 // Refusal is the error for a configuration that would open the registry by accident.

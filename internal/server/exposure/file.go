@@ -45,3 +45,16 @@ func (f File) Update(s *config.Settings, files *datadir.Keeper) error {
 	}
 	return files.Set(datadir.Logins, next.encode())
 }
+
+// RequireRules marks a data directory that receives the teams of a backup, so that a new file from
+// "init" does not open them. It keeps an existing marker. hadSection is the argument of ReadFile.
+func RequireRules(s *config.Settings, hadSection func(key string) bool) error {
+	f, err := ReadFile(s, hadSection)
+	if err != nil {
+		return err
+	}
+	if f.Marker != (Marker{}) {
+		return nil
+	}
+	return datadir.Dir{Path: s.Storage.Embedded}.Write(datadir.Logins, Marker{Rules: true}.encode())
+}

@@ -11,7 +11,8 @@ import (
 // Marker records what has ever protected a store. The zero value is that of a new store.
 type Marker struct {
 	Logins bool `json:"logins"`
-	Rules  bool `json:"rules"`
+	// Rules is true without Logins if the store has only received teams from a backup.
+	Rules bool `json:"rules"`
 	// HadVariable is true if REGISTRY_AUTH=none was set at the last start with logins. The variable
 	// is then a leftover, which says nothing about their removal.
 	HadVariable bool `json:"variable"`
@@ -22,7 +23,7 @@ type Marker struct {
 // parseMarker takes any text that is not a marker for evidence of logins. That covers damage, and
 // the word "required" that earlier versions stored on groups.
 func parseMarker(text []byte) (m Marker, isIntact bool) {
-	if datadir.Decode(text, &m) == nil && m.Logins {
+	if datadir.Decode(text, &m) == nil && (m.Logins || m.Rules) {
 		return m, true
 	}
 	return Marker{Logins: true}, false
