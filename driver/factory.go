@@ -14,10 +14,12 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groupcheck"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distlog"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // Name is the name of the driver in a configuration: storage.elliptics.
@@ -31,7 +33,7 @@ type driverFactory struct{}
 // waits up to waittimeout for a quorum, because Distribution's tools give up at the first error.
 // Without a quorum, it still returns the driver, which starts to work once there is one. For
 // parameters from AsParameters, it returns the driver that they hold. The driver logs to
-// Distribution's log.
+// Distribution's log. A new store on the nodes of several groups needs the parameter groups.
 func (driverFactory) Create(ctx context.Context, parameters map[string]any) (storagedriver.StorageDriver, error) {
 	if d, ok := parameters[driverKey].(*Driver); ok {
 		return d, nil
@@ -51,6 +53,13 @@ func (driverFactory) Create(ctx context.Context, parameters map[string]any) (sto
 	client, err := elliptics.New(cfg)
 	if err != nil {
 		return nil, err
+	}
+	omitsGroups := parameters["nodes"] != nil && parameters["groups"] == nil && parameters["elliptics_groups"] == nil
+	if omitsGroups {
+		survey := groupcheck.AwaitSurvey(ctx, client, &p, []string{format.DirKey("/")}, startTimeout(p))
+		if err := survey.CheckDefaultGroups(); err != nil {
+			return nil, errors.Join(err, client.Close())
+		}
 	}
 	mode := modeFor(ctx)
 	d, err := makeDriver(ctx, client, p, Options{Mode: mode, Logger: logger}, client.Close)
@@ -85,10 +94,12 @@ func modeFor(ctx context.Context) Mode {
 	return Collect
 }
 
+func startTimeout(p config.Parameters) time.Duration { return cmp.Or(p.WaitTimeout, 5*time.Second) }
+
 // awaitQuorum waits until the client has connected to or tried each group, and enough groups
 // respond. After waittimeout, it returns the last error.
 func awaitQuorum(ctx context.Context, client *elliptics.Client, s *store.Records, p config.Parameters) error {
-	waitCtx, cancel := context.WithTimeout(ctx, cmp.Or(p.WaitTimeout, 5*time.Second))
+	waitCtx, cancel := context.WithTimeout(ctx, startTimeout(p))
 	defer cancel()
 	for {
 		_ = client.Wait(waitCtx, p.Groups...) // Check returns a more detailed error.

@@ -34,3 +34,13 @@ func removedGroupsAreNotMissed(t *testing.T) {
 	require.Len(t, listOf(t, collector("1 2", 0), "/"), 2)
 	require.NoError(t, collector("1", 2).Delete(t.Context(), "/garbage"))
 }
+
+func TestNewStoreOnSeveralGroupsNeedsTheirList(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 2, 3)
+	_, err := factory.Create(t.Context(), driver.Name, map[string]any{"nodes": c.Remotes(), "waittimeout": waitTimeout})
+	require.ErrorContains(t, err, `"groups: [1, 2, 3]" for a copy in each`)
+
+	put(t, open(t, c, map[string]any{"groups": "1"}), "/file")
+	require.Len(t, listOf(t, open(t, c, nil), "/"), 1, "an existing store starts without the key")
+}

@@ -60,7 +60,7 @@ func TestCollectionInDistributionsLayout(t *testing.T) {
 	require.Contains(t, clitest.MustFail(t, "garbage-collect", "--config", majority), "removedgroups")
 	require.Contains(t, clitest.MustFail(t, "garbage-collect", "--now", "--config", majority), "removedgroups")
 	undercounted := clitest.ConfigWith(t, clitest.NodesOf(c)+", groups: [1], removedgroups: 1")
-	require.Regexp(t, "the store has 3 groups, .*removedgroups to 2", clitest.MustFail(t, "garbage-collect", "--config", undercounted))
+	require.Regexp(t, "the store has had 3 groups, .*removedgroups to 2", clitest.MustFail(t, "garbage-collect", "--config", undercounted))
 	require.Contains(t, clitest.MustFail(t, "ls", "--config", file), "cannot be undone")
 
 	_, err = distgc.Collect(ctx, yesterday, distgc.Options{DeleteUntagged: true})

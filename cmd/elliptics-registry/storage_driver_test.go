@@ -89,6 +89,9 @@ func TestDeletingCommandsRefuseAMinorityOfTheGroups(t *testing.T) {
 				message := clitest.MustFail(t, append(strings.Fields(command), "--config", minority)...)
 				require.Contains(t, message, "set storage.elliptics.removedgroups to 2", command)
 			}
+			require.Regexp(t, "warning: The store has been used with 3 groups, .*removedgroups to 2", clitest.MustRun(t, "check-config", "--connect", minority).Out)
+			impossible := clitest.ConfigWith(t, clitest.NodesOf(c)+", groups: [1], removedgroups: 3")
+			require.Regexp(t, "has had 3 groups, .*removedgroups to 2", clitest.MustFail(t, "garbage-collect", "--now", "--config", impossible))
 			removed := clitest.ConfigWith(t, clitest.NodesOf(c)+", groups: [1], removedgroups: 2")
 			clitest.MustRun(t, "garbage-collect", "--now", "--config", removed)
 		})

@@ -250,7 +250,10 @@ func TestOmittedGroupsAreAProblem(t *testing.T) {
 	}
 	all := start("1, 2, 3")
 	pushImage(t, all.url, "", "app", "1")
-	requireSoon(t, func() bool { return all.Storage().Store().Groups().ExpectedGroups(t.Context()) == 3 }, "the number of groups is not recorded")
+	requireSoon(t, func() bool {
+		states, err := all.Storage().Store().Groups().SyncStates(t.Context())
+		return err == nil && max(states.GroupCount(), states[1].BootstrapCount) == 3
+	}, "the number of groups is not recorded")
 	all.stop()
 
 	two := start("1, 2") // The manual says to remove a group in this way.

@@ -114,20 +114,23 @@ func (c checks) adviseOnHealing(ctx context.Context) (wait, remedy string) {
 	return "", `Keep all nodes up until a registry has healed the replicas, or run "repair", and check that group's disks.` + rejectionAdvice
 }
 
-// omittedGroupProblems reports a configuration with fewer groups than the store has.
 func (c checks) omittedGroupProblems(ctx context.Context) ([]problem.Problem, error) {
+	return OmittedGroups(ctx, c.records), nil
+}
+
+// OmittedGroups reports a configuration with fewer groups than the store has.
+func OmittedGroups(ctx context.Context, records *store.Records) []problem.Problem {
 	ctx, cancel := context.WithTimeout(ctx, time.Second) // A group that hangs is a problem of its own.
 	defer cancel()
-	groups := c.records.Groups()
-	listed, expected := len(groups.IDs), groups.ExpectedGroups(ctx)
-	if listed >= expected {
-		return nil, nil
+	omitted := records.Groups().Omitted(ctx)
+	if omitted == nil {
+		return nil
 	}
-	cause := fmt.Sprintf("The store has been used with %d groups, but this registry lists only %d, so its writes get fewer copies", expected, listed)
+	cause := fmt.Sprintf("The store has been used with %d groups, but this registry lists only %d, so its writes get fewer copies", omitted.Recorded, omitted.Listed)
 	remedy := fmt.Sprintf(`List the other groups and their nodes in storage.elliptics, restart the registry, and run "scrub". `+
-		"If they were removed permanently, set storage.elliptics.removedgroups to %d instead.", groups.Properties.RemovedGroups+expected-listed)
-	if groups.CheckListed(ctx) == nil {
-		return []problem.Problem{groupsOmitted.New(cause, remedy).AsNotice()}, nil
+		"If they were removed permanently, set storage.elliptics.removedgroups to %d instead.", omitted.Recorded-omitted.Listed)
+	if omitted.ListsMinority() {
+		return []problem.Problem{groupsOmitted.New(cause+", and it collects no garbage", remedy)}
 	}
-	return []problem.Problem{groupsOmitted.New(cause+", and it collects no garbage", remedy)}, nil
+	return []problem.Problem{groupsOmitted.New(cause, remedy).AsNotice()}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groupcheck"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
@@ -146,7 +147,7 @@ func (f *checkConfigFlags) check(cmd *cobra.Command, s *config.Settings) (found 
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), f.timeout)
 	defer cancel()
-	text, err := checkStorage(ctx, cmd, s)
+	storage, err := checkStorage(ctx, cmd, s)
 	if err == nil {
 		found, err = f.checkBucket(cmd.Context(), s)
 	}
@@ -160,7 +161,7 @@ func (f *checkConfigFlags) check(cmd *cobra.Command, s *config.Settings) (found 
 	for _, line := range slices.Concat(options.TryCacheLogins(cmd.Context(), s.Config, f.timeout), issuers) {
 		found = append(found, cli.Printable(line))
 	}
-	return append([]string{text}, found...), nil
+	return append(storage, found...), nil
 }
 
 func summarizeConfig(s *config.Settings) string {
@@ -194,38 +195,38 @@ func configNotes(s *config.Settings) (notes []string) {
 }
 
 // checkStorage checks that the data directory or the Elliptics nodes have the configured groups,
-// that all nodes are reachable, and that their marker permits a start. It returns a line that
-// describes what it found.
-func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (string, error) {
+// that all nodes are reachable, and that their marker permits a start. It returns lines that
+// describe what it found.
+func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (found []string, _ error) {
 	if s.Storage.Embedded != "" {
 		groups, err := node.Groups(s.Storage.Embedded)
 		if errors.Is(err, fs.ErrNotExist) || err == nil && len(groups) == 0 {
-			return "the data directory is still empty", nil
+			return []string{"the data directory is still empty"}, nil
 		}
 		if err != nil {
-			return "", err
+			return nil, err
 		}
 		for _, g := range s.Storage.Groups {
 			if !slices.Contains(groups, g) {
-				return "", fmt.Errorf("%s holds groups %v, but not group %d, which storage.elliptics.groups lists", s.Storage.Embedded, groups, g)
+				return nil, fmt.Errorf("%s holds groups %v, but not group %d, which storage.elliptics.groups lists", s.Storage.Embedded, groups, g)
 			}
 		}
 		if len(groups) == 1 {
-			return "the data directory is initialized, and matches the configuration", nil
+			return []string{"the data directory is initialized, and matches the configuration"}, nil
 		}
-		return fmt.Sprintf("the data directory holds groups %v", groups), nil
+		return []string{fmt.Sprintf("the data directory holds groups %v", groups)}, nil
 	}
 	log, err := local.StartToolLog(cmd, s.Config.Log)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	opened, err := backend.Open(ctx, s.Storage, log)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	defer func() { _ = opened.Close() }()
 	if err := opened.CheckGroups(ctx); err != nil {
-		return "", err
+		return nil, err
 	}
 	var unreachable []string
 	for _, r := range opened.Client.Remotes() {
@@ -234,16 +235,20 @@ func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (
 		}
 	}
 	if len(unreachable) > 0 {
-		return "", fmt.Errorf("no connection to %s", strings.Join(unreachable, ", "))
+		return nil, fmt.Errorf("no connection to %s", strings.Join(unreachable, ", "))
 	}
 	if err := boot.CheckDefaultGroups(ctx, opened.Client, s); err != nil {
-		return "", err
+		return nil, err
 	}
 	// A marker that cannot be read now does not prevent a start.
 	if err := exposure.NewRecord(s, opened.Store()).Check(ctx); errors.As(err, new(exposure.Refusal)) {
-		return "", err
+		return nil, err
 	}
-	return fmt.Sprintf("every node is connected, and each group is on one: %v", s.Storage.Groups), nil
+	found = []string{fmt.Sprintf("every node is connected, and each group is on one: %v", s.Storage.Groups)}
+	for _, p := range groupcheck.OmittedGroups(ctx, opened.Store()) {
+		found = append(found, "warning: "+p.Cause+" "+p.Remedy)
+	}
+	return found, nil
 }
 
 // minPartTimeout is the minimum timeout for bucket.CheckPartSize. That check uploads as much data

@@ -15,7 +15,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -113,10 +112,8 @@ func (c *collection) checkGroups(ctx context.Context) error {
 // CheckAllListed fails unless the configuration lists every group of the store. A sweep needs them,
 // and so does emptying the trash at once, because a push could keep a file in an omitted group.
 func CheckAllListed(ctx context.Context, records *store.Records) error {
-	groups := records.Groups()
-	if expected := groups.ExpectedGroups(ctx); len(groups.IDs) < expected {
-		recorded := expected + groups.Properties.RemovedGroups // The message states this number.
-		return &quorum.OmittedError{Listed: len(groups.IDs), Expected: recorded}
+	if omitted := records.Groups().Omitted(ctx); omitted != nil {
+		return omitted
 	}
 	return nil
 }
