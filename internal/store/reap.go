@@ -74,7 +74,7 @@ func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reape
 	if err := s.groups.CheckHealthy(ctx); err != nil {
 		return err
 	}
-	isFinal, err := s.areFinal(ctx, tombstones)
+	isFinal, err := s.finalize(ctx, e, tombstones)
 	if err != nil {
 		return err
 	}
@@ -97,15 +97,30 @@ func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reape
 	return nil
 }
 
-// areFinal reports whether every group has the tombstones of the storage driver's files, whose
-// names are absolute paths. Until then, a stalled Revive can win in a group that a read repair has
-// missed, and bring a file back without its content.
-func (s *Records) areFinal(ctx context.Context, tombstones []*format.Record) (bool, error) {
+// finalize reports whether no stalled Revive can undo the tombstones of the storage driver's files,
+// whose names are absolute paths, and bring a file back without its content.
+//
+// A Revive can win in a group that lacks the tombstone, so every group must have it. It also wins
+// on a disk that is replaced later, so the entry's tombstones then move beyond the revived version.
+func (s *Records) finalize(ctx context.Context, e format.TrashEntry, tombstones []*format.Record) (bool, error) {
 	for _, rec := range tombstones {
 		if len(s.groups.IDs) == 1 || !path.IsAbs(rec.Name) {
 			continue
 		}
 		if isEverywhere, err := s.Unanimous(ctx, rec); !isEverywhere {
+			return false, err
+		}
+		losesToRevive := rec.Timestamp == rec.Timestamp.After() && slices.Contains(e.Paths, rec.Name)
+		if !losesToRevive || e.Removed {
+			continue
+		}
+		final := *rec
+		final.Timestamp = rec.Timestamp.Next().After()
+		err := s.Remove(ctx, &final, rec)
+		if errors.Is(err, kv.ErrStale) {
+			return false, nil
+		}
+		if err != nil {
 			return false, err
 		}
 	}

@@ -18,7 +18,8 @@ import (
 //
 // Keep and Sweep are a compare-and-swap of the marked version in each group. Sweep must win in
 // every group, and Keep in one, so only one of them succeeds. A tombstone that every group has is
-// final. Only then is the name unlisted, or the content removed from the trash.
+// final. Only then is the name unlisted, or the content removed from the trash. A compare-and-swap
+// always wins on an empty disk, so the trash first moves the tombstone beyond the kept version.
 
 // ErrSwept is the ErrNotExist of a file that a collector has deleted, as opposed to a client.
 var ErrSwept = fmt.Errorf("%w, because it was collected as garbage", ErrNotExist)

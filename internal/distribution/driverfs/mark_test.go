@@ -95,3 +95,29 @@ func TestTrashWaitsUntilEveryGroupHasTheTombstone(t *testing.T) {
 		require.True(t, listed(t, fs, markedPath))
 	})
 }
+
+func TestStalledKeepRevivesNothingOnAReplacedDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, groups := t.Context(), kvtest.NewMem(1, 2, 3)
+		fs := newTestFS(t, groups, store.Options{})
+		states, err := fs.groups.SyncStates(ctx)
+		require.NoError(t, err)
+		require.NoError(t, fs.groups.MarkInSync(ctx, states, 3))
+		content, marked := markedFile(t, fs)
+		isGone, err := marked.Sweep(ctx, 1)
+		require.NoError(t, err)
+		require.True(t, isGone)
+		emptyTrashNow(t, fs)
+		require.Empty(t, groups.Keys(1, "chunk:"))
+		groups.ReplaceDisk(3)
+
+		keepErr := marked.Keep(ctx)
+		newest, err := fs.store.ReadEverywhere(ctx, markedPath)
+		require.NoError(t, err)
+		require.False(t, newest.Exists(), "a backfill would spread this version")
+		require.ErrorIs(t, keepErr, ErrSwept)
+
+		require.NoError(t, fs.Put(ctx, markedPath, content))
+		mustGet(t, fs, markedPath, content)
+	})
+}
