@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/user"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -83,4 +85,13 @@ func AuditImport(settings *config.Settings, store *images.Store) error {
 		}
 	})
 	return nil
+}
+
+// VolumeAuditor returns a function that records a tag from Distribution's volume, as a push by
+// Distribution. It writes like a command, because the first import precedes the server's trail.
+func VolumeAuditor(settings *config.Settings) (func(repository, tag string, d digest.Digest), error) {
+	log, err := OpenAudit(settings)
+	return func(repository, tag string, d digest.Digest) {
+		log.Write(access.Record{Action: access.Push, User: images.ByDistribution, Repository: repository, Digest: d, Tags: []string{tag}})
+	}, err
 }

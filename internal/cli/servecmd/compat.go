@@ -43,7 +43,10 @@ func checkDistributionVolume(s *config.Settings) error {
 // the guard's marker files.
 func newServer(ctx context.Context, s *config.Settings, guard emptyStoreGuard, log *slog.Logger) (*server.Server, error) {
 	volume := local.DistributionVolume(s)
-	extension := distributionExtension(s, volume, log)
+	extension, err := distributionExtension(s, volume, log)
+	if err != nil {
+		return nil, err
+	}
 	if guard.waitsToMark() { // It never does in place of Distribution.
 		extension.Run = func(ctx context.Context, storage *backend.Storage, store *images.Store) {
 			guard.markLater(ctx, storage, store, log)
@@ -61,15 +64,19 @@ func newServer(ctx context.Context, s *config.Settings, guard emptyStoreGuard, l
 }
 
 // distributionExtension makes a server import Distribution's volume, or report that it does not.
-func distributionExtension(s *config.Settings, volume *compat.Volume, log *slog.Logger) (e server.Extension) {
+func distributionExtension(s *config.Settings, volume *compat.Volume, log *slog.Logger) (e server.Extension, _ error) {
 	const subject = "the files of Distribution"
 	switch {
 	case local.ImportsDistribution(s):
+		audit, err := local.VolumeAuditor(s)
+		if err != nil {
+			return e, err
+		}
 		e.Import = func(ctx context.Context, storage *backend.Storage, store *images.Store, progress func(string)) error {
-			return volume.ImportAtStart(ctx, compat.Target{Images: store, Free: storage.Free, Progress: progress, Log: log})
+			return volume.ImportAtStart(ctx, compat.Target{Images: store, Free: storage.Free, Progress: progress, Audit: audit, Log: log})
 		}
 		e.Run = func(ctx context.Context, storage *backend.Storage, store *images.Store) {
-			volume.ImportAfter(ctx, compat.Overlap, compat.Target{Images: store, Free: storage.Free, Progress: func(string) {}, Log: log})
+			volume.ImportAfter(ctx, compat.Overlap, compat.Target{Images: store, Free: storage.Free, Progress: func(string) {}, Audit: audit, Log: log})
 		}
 		e.Problems = func(*images.Store) problem.Source {
 			return problem.Source{Name: subject, Check: volume.Problems, Interval: 5 * time.Minute}
@@ -84,5 +91,5 @@ func distributionExtension(s *config.Settings, volume *compat.Volume, log *slog.
 			return problem.Source{Name: subject, Check: check, Interval: 5 * time.Minute}
 		}
 	}
-	return e
+	return e, nil
 }

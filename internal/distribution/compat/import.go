@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/loop"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
@@ -36,7 +37,9 @@ type Target struct {
 	Images   *images.Store
 	Free     func() int64      // returns the free disk space in bytes
 	Progress func(text string) // receives a message for waiting clients
-	Log      *slog.Logger
+	// Audit receives each tag that the import has set. It is called concurrently.
+	Audit func(repository, tag string, d digest.Digest)
+	Log   *slog.Logger
 }
 
 // outcome is the result of an import.
@@ -108,7 +111,7 @@ func (v *Volume) copyPending(ctx context.Context, t Target) (refused map[images.
 	}
 	began := time.Now()
 	t.Progress("the registry is starting: measuring the images of Distribution")
-	plan := newPass(importer.Content(files), t.Images, transfer.Options{DryRun: true})
+	plan := newPass(importer.Content(files), t, transfer.Options{DryRun: true})
 	if err := plan.run(ctx, changes, func(*receipt) error { return nil }); err != nil {
 		return nil, err
 	}
@@ -117,7 +120,7 @@ func (v *Volume) copyPending(ctx context.Context, t Target) (refused map[images.
 		return nil, fmt.Errorf("%w (%s needed, %s free)", syscall.ENOSPC, size(needed), size(free))
 	}
 
-	p := newPass(importer.Content(files), t.Images, transfer.Options{})
+	p := newPass(importer.Content(files), t, transfer.Options{})
 	stop := t.reportProgress(ctx, p.copier, plan.bytes)
 	err = p.run(ctx, changes, v.writeReceipt)
 	stop()

@@ -53,6 +53,7 @@ func newWorld(t *testing.T) *world {
 		Images:   imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{}),
 		Free:     func() int64 { return math.MaxInt64 },
 		Progress: func(string) {},
+		Audit:    func(string, string, digest.Digest) {},
 		Log:      slog.New(slog.DiscardHandler),
 	}}
 }
@@ -204,6 +205,21 @@ func TestPushesDuringAndAfterTheOverlap(t *testing.T) {
 	require.NoError(t, os.RemoveAll(w.oldFiles()))
 	w.restart()
 	require.Equal(t, []string{"after", "during"}, imagestest.TagsOf(t, w.Images, app))
+}
+
+func TestEachChangeOfATagIsAudited(t *testing.T) {
+	w := newWorld(t)
+	var audited []string
+	w.Audit = func(repository, tag string, d digest.Digest) {
+		audited = append(audited, repository+":"+tag+"@"+d.String())
+	}
+	first := w.pushOld("1", 1)
+	w.restart()
+	w.pushOld("1", 1)
+	w.restart()
+	second := w.pushOld("1", 2)
+	w.ImportAfter(t.Context(), 0, w.Target)
+	require.Equal(t, []string{app + ":1@" + first.String(), app + ":1@" + second.String()}, audited)
 }
 
 func TestDamagedImageIsNamedUntilItIsRepaired(t *testing.T) {

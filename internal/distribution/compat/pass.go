@@ -29,6 +29,7 @@ const blobsAtOnce = 2
 // pass copies pending links once or, in a dry run, measures them.
 type pass struct {
 	target *images.Store
+	audit  func(repository, tag string, d digest.Digest)
 	copier *transfer.Copier
 	dryRun bool
 
@@ -37,11 +38,11 @@ type pass struct {
 	links, bytes int64 // the amounts copied
 }
 
-func newPass(source transfer.Source, target *images.Store, opt transfer.Options) *pass {
+func newPass(source transfer.Source, t Target, opt transfer.Options) *pass {
 	opt.Jobs = blobsAtOnce
 	opt.Actor = permit.Actor{Way: permit.Volume, Name: images.ByDistribution}
 	return &pass{
-		target: target, copier: transfer.NewCopier(source, target, opt), dryRun: opt.DryRun,
+		target: t.Images, audit: t.Audit, copier: transfer.NewCopier(source, t.Images, opt), dryRun: opt.DryRun,
 		refused: make(map[images.ImageRef]error),
 	}
 }
@@ -127,6 +128,9 @@ func (p *pass) copyLink(ctx context.Context, to *transfer.Repository, repository
 	err = to.SetTag(ctx, l.Tag, l.Digest, current, transfer.TagTimes{Pushed: l.Pushed})
 	if errors.Is(err, images.ErrPrecondition) { // A client has just changed the tag.
 		return nil
+	}
+	if err == nil && current != l.Digest {
+		p.audit(repository, l.Tag, l.Digest)
 	}
 	return err
 }
