@@ -1,6 +1,11 @@
 package ops
 
-import "github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+import (
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+)
 
 // These are the operations on teams.
 var (
@@ -73,4 +78,10 @@ func (t Team) Leads() (names []string) {
 		}
 	}
 	return names
+}
+
+// IsOnlyLead reports whether no other member manages the team. Robots manage nothing.
+func (t Team) IsOnlyLead(member string) bool {
+	isRobot := func(name string) bool { return strings.HasPrefix(name, "robot:") }
+	return slices.Equal(slices.DeleteFunc(t.Leads(), isRobot), []string{member})
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -115,5 +116,24 @@ func TestMistakesInTeamsGetAWarning(t *testing.T) {
 	} {
 		add(removal.lead, "lead")
 		require.Contains(t, c.call(200, removal.path, removal.body), noLead)
+	}
+}
+
+func TestOnlyAdministratorAndOnlyLeadAreWarnedFirst(t *testing.T) {
+	c := newAPIClient(t)
+	c.withAccounts()
+	c.people.viewer = viewerWho(func(string) bool { return true })
+	const onlyLead = "This is the team's only lead"
+	require.Equal(t, 2, strings.Count(c.expect(http.StatusOK, "/ui/team/shop/members"), onlyLead), "the removal, and the change of role")
+	c.call(200, "/ui/teams/add", `{"team": "shop", "member": "bob", "role": "lead"}`)
+	require.NotContains(t, c.expect(http.StatusOK, "/ui/team/shop/members"), onlyLead)
+
+	for warnings, admins := range [][]string{{"bob", "carol"}, {"bob"}} {
+		rules := *c.images.Rules()
+		rules.Access.Rules = []policy.AccessRule{{Name: "administrators", Admin: admins}}
+		c.images.SetRules(&rules)
+		require.Equal(t, warnings, strings.Count(c.expect(http.StatusOK, "/ui/people"), "the only administrator with a password"))
+		preview := c.call(200, "/ui/accounts/remove", `{"name": "bob", "dry_run": true}`)
+		require.Equal(t, warnings, strings.Count(preview, "no administrator with a password is left without bob"))
 	}
 }

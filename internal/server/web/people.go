@@ -31,6 +31,8 @@ type People struct {
 	Issuers   []string   `json:"-"`
 	// RobotTokens are those that a removal may revoke.
 	RobotTokens people.RobotTokens `json:"-"`
+	// OnlyAdministrator is empty unless exactly one local user is an administrator.
+	OnlyAdministrator string `json:"-"`
 }
 
 // Profile returns the profile of a listed user.
@@ -79,6 +81,7 @@ func (h *Handler) people(r *route.Request) (*route.Page, error) {
 		list(&v.IssuerUsers, policy.User{Name: name})
 	}
 	if r.Viewer.MayManageAccounts() && !r.WantsJSON() {
+		v.OnlyAdministrator = people.OnlyAdministrator(h.accessRules(), local)
 		v.RobotTokens, err = h.peopleReader().RobotTokens(r.Context(), tokens.IsAnyRobot)
 		h.noteUnread(&v.Notices, "Some tokens", err)
 	}

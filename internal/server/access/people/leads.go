@@ -39,3 +39,34 @@ func (o Operator) lastLeadOfAny(ctx context.Context, name string) (warnings []st
 	}
 	return warnings
 }
+
+// onlyAdministrator returns a warning if no other local user is an administrator. Call it before
+// the removal of an account.
+func (o Operator) onlyAdministrator(ctx context.Context, name string) (warnings []string) {
+	local, err := o.LocalUsers(ctx)
+	if err != nil {
+		return nil // A removal must not depend on its warnings.
+	}
+	if _, exists := local[name]; !exists { // The password file has already lost the user.
+		local[name] = policy.User{Name: name}
+	}
+	if OnlyAdministrator(o.Rules.Access, local) != name {
+		return nil
+	}
+	return []string{fmt.Sprintf("no administrator with a password is left without %s, so add another one on the server", name)}
+}
+
+// OnlyAdministrator returns the name of the administrator among users, unless they have none or
+// several.
+func OnlyAdministrator(rules *policy.Access, users map[string]policy.User) (name string) {
+	for _, u := range users {
+		if _, isAdmin := rules.Allows(u, "", policy.Admin); !isAdmin {
+			continue
+		}
+		if name != "" {
+			return ""
+		}
+		name = u.Name
+	}
+	return name
+}

@@ -52,6 +52,7 @@ func (o Operator) removeUser(ctx context.Context, request ops.RemoveUserRequest)
 	if o.Issuers.HasUser(request.Name) {
 		return o.removeIssuerUser(ctx, request)
 	}
+	onlyAdministrator := o.onlyAdministrator(ctx, request.Name)
 	hadAccount, err := o.removeAccount(ctx, request)
 	if err != nil {
 		return nil, err
@@ -65,14 +66,14 @@ func (o Operator) removeUser(ctx context.Context, request ops.RemoveUserRequest)
 	case err != nil && !hadAccount:
 		return nil, err
 	}
-	return o.endAccess(ctx, leaver{RemoveUserRequest: request, hadAccount: hadAccount})
+	return o.endAccess(ctx, leaver{RemoveUserRequest: request, hadAccount: hadAccount, onlyAdministrator: onlyAdministrator})
 }
 
 // FinishRemoval is RemoveUser for a user who has just been removed from the password file. It also
 // removes an account that the user has hidden.
 func (o Operator) FinishRemoval(ctx context.Context, request ops.RemoveUserRequest) (warnings []string, err error) {
 	_, accountErr := o.removeAccount(ctx, request)
-	warnings, err = o.endAccess(ctx, leaver{RemoveUserRequest: request, hadLogin: true})
+	warnings, err = o.endAccess(ctx, leaver{RemoveUserRequest: request, hadLogin: true, onlyAdministrator: o.onlyAdministrator(ctx, request.Name)})
 	if err == nil && accountErr != nil {
 		err = fmt.Errorf("%w: %w", ErrUnfinished, accountErr)
 	}
@@ -116,6 +117,8 @@ type leaver struct {
 	ops.RemoveUserRequest
 	hadAccount bool // The removal of an account has already ended its sessions and tokens.
 	hadLogin   bool // a line in the password file, or a sign-in
+
+	onlyAdministrator []string // the warning of Operator.onlyAdministrator
 }
 
 // endAccess takes every step, even after a failure, because each one closes another way in.
@@ -131,7 +134,7 @@ func (o Operator) endAccess(ctx context.Context, l leaver) (warnings []string, _
 	memberships, membershipsErr := o.endMemberships(ctx, l)
 	invitations, invitationsErr := o.endInvitations(ctx, l)
 	revoked, revokeErr := o.RevokeCreated(ctx, robots, l.Name, l.Leaving)
-	warnings = slices.Concat(revoked, lastLead, memberships, invitations)
+	warnings = slices.Concat(revoked, l.onlyAdministrator, lastLead, memberships, invitations)
 
 	hadName := l.hadAccount || l.hadLogin || slices.Contains(owners, l.Name) || len(memberships)+len(robots.CreatedBy(l.Name)) > 0
 	var recordErr error

@@ -394,4 +394,7 @@ func TestNoHeaderGrowsWithTheDirectory(t *testing.T) {
 	changes, err := m.tokens.SignedIn(t.Context(), ann)
 	require.ErrorIs(t, err, ErrTooManyGroups)
 	require.Len(t, changes.Removed, len(groups), "the earlier groups do not outlast the refusal")
+	shown, err := m.tokens.WithGroups(t.Context(), ann)
+	require.NoError(t, err)
+	require.Contains(t, shown.GroupsProblem, "too many groups", "the Tokens page shows this")
 }
