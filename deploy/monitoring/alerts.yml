@@ -38,7 +38,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "This machine sees no leader, so pushes through it fail."
+          summary: "This machine sees no leader, so pushes through it fail, and by default so do pulls."
           description: "Run elliptics-registry cluster status, which names the machines to start."
       - alert: RegistryClusterElections
         expr: delta(elliptics_registry_cluster_term[30m]) > 10

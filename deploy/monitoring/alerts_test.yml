@@ -56,7 +56,7 @@ tests:
         alertname: RegistryClusterNoLeader
         exp_alerts:
           - exp_labels: {"instance": "a", "severity": "critical"}
-            exp_annotations: {"summary": "This machine sees no leader, so pushes through it fail.", "description": "Run elliptics-registry cluster status, which names the machines to start."}
+            exp_annotations: {"summary": "This machine sees no leader, so pushes through it fail, and by default so do pulls.", "description": "Run elliptics-registry cluster status, which names the machines to start."}
   - name: RegistryClusterElections
     interval: 1m
     input_series:
