@@ -56,7 +56,7 @@ url: ""
 auth:
   enabled: true # false: without logins in config, everybody can push and delete, as behind an authenticating proxy
   existingSecret: "" # a Secret whose key htpasswd holds the users, with bcrypt hashes; default: "admin" with a random password
-  admins: [admin] # who may delete images and manage the registry, such as "group:company:ops"; all other users can pull and push
+  admins: [admin] # who may also delete images and manage the registry, such as "group:company:ops"; other users can pull and push, but those of an issuer only with its key users
   anonymousPull: false # true: pulls need no login
   teams: false # true: turns on accounts and teams, and users other than admins have only what their teams give them
 

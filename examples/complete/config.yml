@@ -91,7 +91,7 @@ http:
 #      user: repository    # the claim with the user's name; default: sub
 #      groups: teams       # the claim with the user's groups; default: none
 #      signin: false       # true: people sign in at /login, which needs http.host
-#      users: true         # whether "users" in rules includes its logins; default: false with signin, or without claims
+#      users: true         # whether "users" in rules includes its logins; default: false with signin, or with no claim but azp
 #      clientsecret: secret
 #      scopes: [groups]    # in addition to openid, profile, email
 
@@ -114,7 +114,7 @@ storage:
     #cluster: [reg1, reg2, reg3]            # replicate the embedded node on these machines
     #secret: /etc/elliptics-registry/cluster.secret
     #clusterlisten: 10.0.0.1:5010          # the address for other cluster machines; default: all interfaces
-    #stalereads: all                       # serve tags and accept tokens without a quorum; default: none
+    #stalereads: digests                   # serve pulls by digest without a quorum, or with "all" also tags and tokens; default: none
 
     # Elliptics servers, instead of embedded, sync, and listen.
     #nodes: [db1:1025, db2:1025, db3:1025]   # or host:port:family, 2 for IPv4 and 10 for IPv6
@@ -122,7 +122,7 @@ storage:
 
     namespace: DOCKER     # the namespace of all keys
     chunksize: 4MiB
-    waittimeout: 5s       # timeout for a node's reply
+    waittimeout: 5s       # how long a request to a node may make no progress
     checktimeout: 20s     # interval between checks of connections and routes
     stalltimeout: 1m      # timeout for a push or pull that makes no progress
     writememory: 128MiB   # buffer limit of all pushes
