@@ -138,8 +138,11 @@ func (fs *FS) Tidy(ctx context.Context, p string, parents int) error {
 // prune unlinks p at ts, and then its empty parents. It derives its timestamps from the journals,
 // so that a collector's wrong clock cannot block later writers.
 func (fs *FS) prune(ctx context.Context, p string, ts format.Timestamp, parents int) error {
-	if err := fs.unlink(ctx, p, ts); err != nil || parents == 0 {
+	if err := fs.unlink(ctx, p, ts); err != nil {
 		return err
+	}
+	if parents == 0 {
+		return nil
 	}
 	d := fs.dir(path.Dir(p))
 	if err := d.refreshAll(ctx); err != nil {

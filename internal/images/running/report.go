@@ -137,7 +137,7 @@ func Replace(ctx context.Context, s *images.Store, r Report) error {
 		switch {
 		case reported[imageOf(e)]:
 			growth--
-		case e.State == runlist.Listed && (suspicious || r.Covers != nil && !r.Covers(e.Repository)):
+		case e.State == runlist.Listed && (suspicious || (r.Covers != nil && !r.Covers(e.Repository))):
 			changes = append(changes, e.In(runlist.Unconfirmed, now))
 		case e.State == runlist.Listed:
 			changes = append(changes, e.In(runlist.Departed, now))
