@@ -33,6 +33,7 @@ type Blob struct {
 
 	store  *Store
 	record *format.Record
+	loan   store.Loan                                     // the buffers of record, if it is borrowed
 	open   func(context.Context, RangeRequest) BlobReader // if not nil, supplies the content instead of a Store; see NewBlob
 }
 
@@ -63,6 +64,15 @@ func (b *Blob) Open(ctx context.Context, r RangeRequest) BlobReader {
 		r.Length = max(b.Size-r.Offset, 0)
 	}
 	return b.open(ctx, r)
+}
+
+// Release lets other requests reuse the memory of a blob that was requested or mounted. Neither the
+// blob nor its readers may be used afterwards. Calling it is optional.
+func (b *Blob) Release() {
+	if b.loan != nil {
+		b.record = nil // A late reader must not get another blob's bytes.
+		b.loan.Release()
+	}
 }
 
 // Evicted reports whether the content is only in the bucket.
@@ -100,7 +110,7 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 		s.requestHealing(link, blob)
 		return nil, fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, repository)
 	}
-	s.links.set(db.LinkKey(repository, d), true)
+	s.links.set(link.Name, true)
 	b := s.blob(d, blob)
 	b.Pushed = link.Mtime.Time()
 	return b, nil

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 // BlobRequest is a client's request for a blob.
@@ -15,10 +17,23 @@ type BlobRequest struct {
 	WillRead bool
 }
 
-// RequestBlob looks up a blob for a client. It differs from Blob only in the pull-through cache,
-// which fetches a missing blob from upstream.
+// RequestBlob looks up a blob for a client. Unlike Blob, it does not copy inline content, so the
+// caller should call Blob.Release. The pull-through cache's method also fetches a missing blob.
 func (s *Store) RequestBlob(ctx context.Context, r BlobRequest) (*Blob, error) {
-	return s.Blob(ctx, r.Repository, r.Digest)
+	if err := CheckDigest(r.Digest); err != nil {
+		return nil, err
+	}
+	records, loan, err := s.records.Borrow(ctx, db.LinkKey(r.Repository, r.Digest), db.BlobKey(r.Digest))
+	if err != nil {
+		return nil, err
+	}
+	b, err := s.found(ctx, r.Repository, r.Digest, records[0], records[1])
+	if err != nil {
+		loan.Release()
+		return nil, err
+	}
+	b.loan = loan
+	return b, nil
 }
 
 // RangeRequest is a request to read a range of a blob.

@@ -7,7 +7,7 @@ import (
 
 // directCache is a direct-mapped cache: storing a key evicts any other key that hashes to the same
 // slot. The zero value is an empty cache.
-type directCache[V any] [4096]atomic.Pointer[cacheEntry[V]]
+type directCache[V comparable] [4096]atomic.Pointer[cacheEntry[V]]
 
 type cacheEntry[V any] struct {
 	key   string
@@ -26,4 +26,9 @@ func (m *directCache[V]) get(key string) (value V) {
 	return value
 }
 
-func (m *directCache[V]) set(key string, value V) { m.slot(key).Store(&cacheEntry[V]{key, value}) }
+func (m *directCache[V]) set(key string, value V) {
+	slot := m.slot(key)
+	if p := slot.Load(); p == nil || p.key != key || p.value != value {
+		slot.Store(&cacheEntry[V]{key, value})
+	}
+}

@@ -57,18 +57,18 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		if err != nil {
 			return nil, err
 		}
+		// If the guess was right and the manifest exists, use the record that was read with the
+		// tag. If the manifest seemed missing, read it again. The two reads are not atomic, so a
+		// push may have stored the manifest and set the tag between them.
+		if guess != "" && db.PointsTo(records[0], guess) && db.Visible(records[1]) {
+			return s.manifest(ctx, repository, guess, records[1])
+		}
 		t, err := db.ParseTagState(repository, tag, records[0])
 		if err != nil {
 			return nil, err
 		}
 		if t.Digest == "" {
 			return nil, fmt.Errorf("%s:%s: %w", repository, tag, ErrManifestUnknown)
-		}
-		// If the guess was right and the manifest exists, use the record that was read with the
-		// tag. If the manifest seemed missing, read it again. The two reads are not atomic, so a
-		// push may have stored the manifest and set the tag between them.
-		if t.Digest == guess && db.Visible(records[1]) {
-			return s.manifest(ctx, repository, guess, records[1])
 		}
 		s.targets.set(key, t.Digest)
 		rec, err := s.records.Read(ctx, db.ManifestKey(repository, t.Digest))

@@ -156,10 +156,11 @@ func (s *Store) mountInOneBatch(ctx context.Context, repository, source string, 
 	if hasQuota || !s.ordersBatches() {
 		return nil, false, nil
 	}
-	records, err := s.records.ReadAll(ctx, db.LinkKey(source, d), db.BlobKey(d), db.LinkKey(repository, d))
+	records, loan, err := s.records.Borrow(ctx, db.LinkKey(source, d), db.BlobKey(d), db.LinkKey(repository, d))
 	if err != nil {
 		return nil, false, err
 	}
+	defer loan.Release()
 	sourceLink, blob, oldLink := records[0], records[1], records[2]
 	isLinked := db.Visible(oldLink) || db.Revivable(oldLink)
 	if isLinked || !db.Visible(sourceLink) || !db.Visible(blob) {
@@ -168,16 +169,17 @@ func (s *Store) mountInOneBatch(ctx context.Context, repository, source string, 
 	if err := s.db.AnnounceAndLink(ctx, repository, d, actor); err != nil {
 		return nil, false, err
 	}
-	blob, err = s.records.Read(ctx, db.BlobKey(d))
+	reread, blobLoan, err := s.records.Borrow(ctx, db.BlobKey(d))
 	if err != nil {
 		return nil, false, err
 	}
 	// There is no need to read the source repository's link again. If the blob has been deleted
 	// from that repository since the first read, the mount counts as having happened first.
-	b, err = s.keepMounted(ctx, source, d, sourceLink, blob)
+	b, err = s.keepMounted(ctx, source, d, sourceLink, reread[0])
 	if err != nil {
 		return nil, false, err
 	}
+	b.loan = blobLoan
 	// Cache the fact that the repository has the blob, so that the following push of the manifest
 	// can skip reading the blob in its precheck.
 	s.links.set(db.LinkKey(repository, d), true)

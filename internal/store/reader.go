@@ -111,6 +111,11 @@ func newReader(ctx context.Context, s *Records, rec *format.Record, offset, leng
 		r.window = window + format.BlockSize // add a block so that one window covers the range at any alignment
 	}
 	r.left = max(0, r.end-offset)
+	if rec.IsInline() { // There is nothing to fetch.
+		r.rest = rec.Inline[r.end-r.left : r.end]
+		r.err = io.EOF
+		return r
+	}
 	r.ctx, r.cancel = context.WithCancel(ctx)
 	r.memory.open()
 	return r
@@ -314,7 +319,10 @@ func (r *Reader) Read(p []byte) (int, error) {
 // WriteTo implements io.WriterTo. It passes the fetched buffers to w without copying them. If w is
 // a sendfile.Sender, the kernel sends as much of the content as it can.
 func (r *Reader) WriteTo(w io.Writer) (n int64, err error) {
-	sender := sendfile.SenderOf(w)
+	var sender sendfile.Sender
+	if r.left >= minSend {
+		sender = sendfile.SenderOf(w)
+	}
 	for {
 		if len(r.rest) > 0 {
 			k, err := w.Write(r.rest)
@@ -436,6 +444,10 @@ func (r *Reader) deliver(f *fetched) {
 
 // Close releases the reader's memory. Read returns io.ErrClosedPipe afterwards.
 func (r *Reader) Close() error {
+	if len(r.rest) > 0 && r.rec.IsInline() {
+		r.rest = nil
+		r.err = io.ErrClosedPipe
+	}
 	if r.err != nil {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // Now returns a timestamp that is newer than every timestamp that this store has issued or
@@ -37,6 +38,19 @@ func (s *Records) ReadAll(ctx context.Context, names ...string) ([]*format.Recor
 		return nil, pathError("read", abbreviate(names), err)
 	}
 	return records, nil
+}
+
+// Loan holds the buffers of the records that Borrow has returned.
+type Loan = quorum.Loan
+
+// Borrow is like ReadAll, but may save copying the inline content of a few records. The records are
+// valid until the loan is released.
+func (s *Records) Borrow(ctx context.Context, names ...string) ([]*format.Record, Loan, error) {
+	records, loan, err := s.groups.BorrowRecords(ctx, names...)
+	if err != nil {
+		return nil, nil, pathError("read", abbreviate(names), err)
+	}
+	return records, loan, nil
 }
 
 // EachRecord is like ReadAll, but passes the records to f in order, until f fails. It holds only

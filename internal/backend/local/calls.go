@@ -83,11 +83,15 @@ func (c *call) end(err error) error {
 	counts := &c.store.calls
 	counts.running.Add(-1)
 	counts.ended.Add(1)
+	if err == nil {
+		counts.answered(time.Since(c.began))
+		return nil
+	}
 	var status wire.Status
 	switch {
 	case errors.Is(err, node.ErrNeedsRequest): // The node is stopping, or the group is disabled.
 		err = wire.ErrNoRoute
-	case err != nil && !errors.As(err, &status) || status == wire.ErrTimeout:
+	case !errors.As(err, &status) || status == wire.ErrTimeout:
 		if !errors.Is(err, context.Canceled) {
 			counts.unanswered.Add(1)
 		}

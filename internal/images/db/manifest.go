@@ -150,7 +150,7 @@ func Tombstone(rec *format.Record, now format.Timestamp) *format.Record {
 
 // Content returns the content of a record.
 func (db *DB) Content(ctx context.Context, rec *format.Record) ([]byte, error) {
-	if rec.Content.Empty() && rec.Evicted == nil {
+	if rec.IsInline() {
 		return rec.Inline, nil
 	}
 	if err := db.records.Admit(ctx, rec.Size()); err != nil {

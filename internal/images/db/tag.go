@@ -253,6 +253,17 @@ func ParseTagState(repository, tag string, rec *format.Record) (*Tag, error) {
 	return ParseTag(repository, tag, &abridged)
 }
 
+// PointsTo reports whether a tag's record certainly points to d, without parsing it. If not, only
+// ParseTagState can tell.
+func PointsTo(rec *format.Record, d digest.Digest) bool {
+	if !Visible(rec) {
+		return false
+	}
+	rest, hasDigest := bytes.CutPrefix(rec.Inline, []byte(`{"d":"`))
+	target, _, _ := bytes.Cut(rest, []byte(`"`))
+	return hasDigest && string(target) == string(d)
+}
+
 // ChangedRecord returns the record that stores c as the new state of the tag t, and moves the
 // previous state into the history. If c has no digest, the record is a tombstone, which deletes the
 // tag. version is the record's timestamp, and changedAt is the time of the change.

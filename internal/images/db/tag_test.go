@@ -9,7 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// ParseTagState skips the history and agrees with ParseTag on the rest, whatever the user's name.
+// ParseTagState and PointsTo skip the history and agree with ParseTag on the rest, whatever the
+// user's name.
 func FuzzParseTagState(f *testing.F) {
 	for _, user := range []string{"", "ci", `,"h":[`, `x,`, `\","h":[],"r":1}`} {
 		f.Add(user)
@@ -27,6 +28,9 @@ func FuzzParseTagState(f *testing.F) {
 			require.Equal(t, tag.TagChange, state.TagChange)
 			require.Len(t, tag.History, i)
 			require.Empty(t, state.History)
+			for _, guess := range []digest.Digest{"sha256:a", "sha256:b", "sha256:", "sha256:ab"} {
+				require.Equal(t, tag.Digest == guess, PointsTo(rec, guess), guess)
+			}
 		}
 	})
 }

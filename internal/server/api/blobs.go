@@ -40,15 +40,15 @@ func (c *call) getBlob() error {
 	if err != nil {
 		return err
 	}
+	defer b.Release()
 	c.recordCached(b.Pushed)
-	h := c.w.Header()
-	h.Set("Docker-Content-Digest", c.digest.String())
-	h.Set("Etag", etag(c.digest))
-	h.Set("Accept-Ranges", "bytes")
+	c.w.setHeader("Docker-Content-Digest", c.digest.String())
+	c.w.setHeader("Etag", etag(c.digest))
+	c.w.setHeader("Accept-Ranges", "bytes")
 	if strings.HasPrefix(c.r.UserAgent(), "ollama/") {
 		// Set Location for Ollama, which expects a redirect and reads the header even from a
 		// response with status 200.
-		h.Set("Location", c.blobLocation(c.digest)+"?"+partsKey+"=all")
+		c.w.setHeader("Location", c.blobLocation(c.digest)+"?"+partsKey+"=all")
 	}
 	done, err := c.conditions(c.digest)
 	if err != nil {
@@ -57,8 +57,8 @@ func (c *call) getBlob() error {
 	if done {
 		return nil
 	}
-	h.Set("Content-Type", blobType)
-	h.Set("Content-Disposition", "attachment") // browsers must not show it as a page
+	c.w.setHeader("Content-Type", blobType)
+	c.w.setHeader("Content-Disposition", "attachment") // browsers must not show it as a page
 	var spans []span
 	var open bool
 	// HEAD ignores Range (RFC 9110, 14.2).
@@ -81,7 +81,7 @@ func (c *call) getBlob() error {
 	case 0:
 		err = c.sendSpan(b, span{0, b.Size}, http.StatusOK, false)
 	case 1:
-		h.Set("Content-Range", spans[0].contentRange(b.Size))
+		c.w.setHeader("Content-Range", spans[0].contentRange(b.Size))
 		err = c.sendSpan(b, spans[0], http.StatusPartialContent, open)
 	default:
 		err = c.sendSpans(b, spans)
@@ -137,7 +137,7 @@ func responseSize(spans []span, blobSize int64) (size int64) {
 // (bytes=N-). The status line is delayed until the first bytes have been read, so that unreadable
 // content still results in an error response.
 func (c *call) sendSpan(b *images.Blob, s span, status int, open bool) error {
-	c.w.Header().Set("Content-Length", strconv.FormatInt(s.length, 10))
+	c.w.setHeader("Content-Length", strconv.FormatInt(s.length, 10))
 	if c.w.head || s.length == 0 {
 		c.w.WriteHeader(status)
 		return nil
@@ -164,9 +164,8 @@ func (c *call) sendSpans(b *images.Blob, spans []span) error {
 		}
 		size += int64(len(headers[i])) + s.length
 	}
-	h := c.w.Header()
-	h.Set("Content-Type", "multipart/byteranges; boundary="+boundary)
-	h.Set("Content-Length", strconv.FormatInt(size, 10))
+	c.w.setHeader("Content-Type", "multipart/byteranges; boundary="+boundary)
+	c.w.setHeader("Content-Length", strconv.FormatInt(size, 10))
 	c.w.first = http.StatusPartialContent
 	send := c.sendEach
 	if b.IsRemote() && isFasterInOnePass(spans, b.Size) {
@@ -232,9 +231,8 @@ func (c *call) deleteBlob() error {
 
 // createdBlob responds to a push or mount of a blob.
 func (c *call) createdBlob(b *images.Blob, e Event) error {
-	h := c.w.Header()
-	h.Set("Location", c.blobLocation(c.digest))
-	h.Set("Docker-Content-Digest", c.digest.String())
+	c.w.setHeader("Location", c.blobLocation(c.digest))
+	c.w.setHeader("Docker-Content-Digest", c.digest.String())
 	e.Digest = c.digest
 	e.Size = b.Size
 	e.MediaType = blobType
@@ -287,5 +285,6 @@ func (c *call) mount() (done bool, err error) {
 	case err != nil:
 		return false, err
 	}
+	defer b.Release()
 	return true, c.createdBlob(b, Event{Action: ActionMount, From: from})
 }

@@ -9,8 +9,7 @@ import (
 // Proxies such as nginx ignore the Authorization header when they cache, so every response that
 // needs a login must say "private".
 func (c *call) setCacheControl() {
-	header := c.w.Header()
-	directives := header.Values("Cache-Control") // Options.Header may have set the header already.
+	directives := c.w.Header()["Cache-Control"] // Options.Header may have set the header already.
 	switch {
 	case c.route.kind == kindDelta:
 		directives = []string{"no-store"}
@@ -28,6 +27,6 @@ func (c *call) setCacheControl() {
 		directives = append([]string{"private"}, directives...)
 	}
 	if len(directives) > 0 {
-		header.Set("Cache-Control", strings.Join(directives, ", "))
+		c.w.setHeader("Cache-Control", strings.Join(directives, ", "))
 	}
 }

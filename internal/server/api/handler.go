@@ -93,8 +93,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for key, values := range h.opt.Header {
 		c.w.Header()[key] = slices.Clone(values)
 	}
-	c.w.Header().Set("Docker-Distribution-Api-Version", "registry/2.0")
-	c.w.Header().Set("X-Content-Type-Options", "nosniff")
+	c.w.setHeader("Docker-Distribution-Api-Version", "registry/2.0")
+	c.w.setHeader("X-Content-Type-Options", "nosniff")
 	if err := c.serveWithHolds(); err != nil {
 		c.fail(err)
 	}
@@ -143,7 +143,7 @@ func (c *call) serve() (err error) {
 		return newProblem(http.StatusNotFound, codeUnsupported, "unknown path: see the endpoints of the OCI distribution specification", nil)
 	}
 	if c.r.Method == http.MethodOptions {
-		c.w.Header().Set("Allow", c.allowed())
+		c.w.setHeader("Allow", c.allowed())
 		return c.empty(http.StatusOK)
 	}
 	if !slices.Contains(methods[c.route.kind], c.r.Method) {
@@ -151,7 +151,9 @@ func (c *call) serve() (err error) {
 	}
 	// Do not use ParseForm, because it would consume the body if a client uploads a blob with the
 	// Content-Type of a form. Like Distribution, the lists ignore malformed parameters.
-	c.query, err = url.ParseQuery(c.r.URL.RawQuery)
+	if c.r.URL.RawQuery != "" {
+		c.query, err = url.ParseQuery(c.r.URL.RawQuery)
+	}
 	if err != nil && c.route.kind != kindCatalog && c.route.kind != kindTags {
 		return newProblem(http.StatusBadRequest, codeUnsupported, "invalid query in the URL", nil)
 	}
@@ -251,7 +253,7 @@ func (c *call) redirectUncleanPath() bool {
 		return false
 	}
 	u := url.URL{Path: c.base() + short, RawQuery: c.r.URL.RawQuery}
-	c.w.Header().Set("Location", u.String())
+	c.w.setHeader("Location", u.String())
 	_ = c.empty(http.StatusMovedPermanently)
 	return true
 }
@@ -423,7 +425,12 @@ func (c *call) event(e Event) {
 	e.User = c.grant.User
 	e.Rule = c.grant.Rule
 	e.Follower = c.fromFollower()
-	c.whenDurable(func(r *http.Request) { c.h.opt.Event(r, e) })
+	if kv.DeferralOf(c.r.Context()) == nil {
+		c.h.opt.Event(c.r, e)
+		return
+	}
+	held := e // Only this copy escapes to the heap.
+	c.whenDurable(func(r *http.Request) { c.h.opt.Event(r, held) })
 }
 
 // whenDurable calls report at once, unless the request is a step of a copy. Those share one sync,
@@ -455,7 +462,7 @@ func (c *call) reportRefusal(err error) {
 // empty sends a response without a body.
 func (c *call) empty(status int) error {
 	if status != http.StatusNoContent && status != http.StatusNotModified {
-		c.w.Header().Set("Content-Length", "0")
+		c.w.setHeader("Content-Length", "0")
 	}
 	c.w.WriteHeader(status)
 	return nil
@@ -472,9 +479,8 @@ func (c *call) json(mediaType string, v any) error {
 
 // document sends an encoded document.
 func (c *call) document(mediaType string, body []byte) error {
-	h := c.w.Header()
-	h.Set("Content-Type", mediaType)
-	h.Set("Content-Length", strconv.Itoa(len(body)))
+	c.w.setHeader("Content-Type", mediaType)
+	c.w.setHeader("Content-Length", strconv.Itoa(len(body)))
 	c.w.WriteHeader(http.StatusOK)
 	c.w.content(body)
 	return nil

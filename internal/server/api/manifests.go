@@ -56,20 +56,19 @@ func (c *call) getManifest() error {
 	}
 	c.digest = m.Digest
 	c.recordCached(m.Pushed)
-	h := c.w.Header()
-	h.Set("Docker-Content-Digest", m.Digest.String())
-	h.Set("Etag", etag(m.Digest))
+	c.w.setHeader("Docker-Content-Digest", m.Digest.String())
+	c.w.setHeader("Etag", etag(m.Digest))
 	if c.tag != "" {
-		h.Set("Vary", "Accept")
+		c.w.setHeader("Vary", "Accept")
 	}
 	done, err := c.conditions(m.Digest)
 	if err != nil {
 		return err
 	}
 	if !done {
-		h.Set("Content-Type", safeType(m.MediaType))
-		h.Set("Content-Disposition", "attachment")
-		h.Set("Content-Length", strconv.Itoa(len(m.Content)))
+		c.w.setHeader("Content-Type", safeType(m.MediaType))
+		c.w.setHeader("Content-Disposition", "attachment")
+		c.w.setHeader("Content-Length", strconv.Itoa(len(m.Content)))
 		c.w.WriteHeader(http.StatusOK)
 		c.w.content(m.Content)
 		if c.w.err != nil {

@@ -31,6 +31,7 @@ type response struct {
 	http.ResponseWriter
 	control *http.ResponseController
 	stall   time.Duration
+	values  []string  // the unused part of an array for the values of headers
 	set     time.Time // when the write deadline was last set
 	fast    bool      // the last write completed almost immediately
 	head    bool      // the request is a HEAD: no body is sent
@@ -52,6 +53,18 @@ func Stream(w http.ResponseWriter, r *http.Request, stallTimeout time.Duration, 
 	}
 	out.end()
 	return out.err
+}
+
+// setHeader is like Header().Set for a key in its canonical form, but the values of a response
+// share one allocation.
+func (w *response) setHeader(key, value string) {
+	const usualHeaders = 10
+	if len(w.values) == 0 {
+		w.values = make([]string, usualHeaders)
+	}
+	w.values[0] = value
+	w.Header()[key] = w.values[:1:1]
+	w.values = w.values[1:]
 }
 
 // touch extends the write deadline and returns the current time. It ignores errors, because some
@@ -118,14 +131,12 @@ func (w *response) content(p []byte) {
 // Unwrap is used by http.ResponseController.
 func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// end flushes the response while the write deadline still applies, and then clears the deadline for
-// the connection's next request.
+// end flushes the response, so that w.err tells whether it was sent. net/http clears the write
+// deadline before the connection's next request.
 func (w *response) end() {
-	if w.status == 0 || w.err != nil {
-		return
+	if w.status != 0 && w.err == nil {
+		_ = w.flush()
 	}
-	_ = w.flush()
-	_ = w.control.SetWriteDeadline(time.Time{})
 }
 
 // flush sends what is buffered.

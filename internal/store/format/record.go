@@ -82,6 +82,9 @@ func (r *Record) Size() int64 {
 	return int64(r.Content.Size()) + int64(len(r.Inline))
 }
 
+// IsInline reports whether the record itself holds its entire content.
+func (r *Record) IsInline() bool { return r.Content.Empty() && r.Evicted == nil }
+
 // Encode returns the record as it is stored. The same record always has the same bytes.
 func (r *Record) Encode() []byte {
 	b := beginFrame(fileMagic)
@@ -116,6 +119,20 @@ func DecodeRecord(name string, b []byte) (*Record, error) {
 		return nil, err
 	}
 	f.b = bytes.Clone(f.b)
+	return f.record(name, b[3])
+}
+
+// DecodeRecordInPlace is like DecodeRecord, but the result's Inline and Attrs are parts of b.
+func DecodeRecordInPlace(name string, b []byte) (*Record, error) {
+	f, err := openFrame(fileMagic, b)
+	if err != nil {
+		return nil, err
+	}
+	return f.record(name, b[3])
+}
+
+// record decodes the body of a record with the given format version.
+func (f *fields) record(name string, version byte) (*Record, error) {
 	r := &Record{
 		State:     State(f.uint()),
 		Timestamp: Timestamp(f.uint()),
@@ -135,7 +152,7 @@ func DecodeRecord(name string, b []byte) (*Record, error) {
 		}
 		r.Attrs[attr] = value
 	}
-	if b[3] == evictedVersion {
+	if version == evictedVersion {
 		r.Evicted = &Evicted{Size: int64(f.uint()), Object: string(f.bytes())}
 		f.bad = f.bad || r.Evicted.Size <= 0 || !r.Content.Empty() || len(r.Inline) > 0
 	}

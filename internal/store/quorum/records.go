@@ -18,7 +18,19 @@ import (
 type Copy struct {
 	Record *format.Record // nil if the group has no replica
 	Raw    []byte         // the encoded record, for comparing and repairing replicas; nil if the store has only one group
+
+	buffer kv.Value // holds the bytes of a borrowed Record
 }
+
+// ownership says who owns the bytes of a record that was read.
+type ownership int
+
+const (
+	owned ownership = iota
+	// borrowed lets a record keep the buffer of its read, if its entire content is inline. Other
+	// records are small, and can outlive their request, as in a repair or a shared download.
+	borrowed
+)
 
 // Newer reports whether c is newer than the copy passed as the argument. Copies with equal
 // timestamps are ordered by their content, so that every reader prefers the same copy.
@@ -51,7 +63,11 @@ const tornReads = 3
 
 // ReadCopy reads one group's copy of the record with the name p. If the copy appears damaged,
 // ReadCopy reads it again, and fails with ErrCorrupt after tornReads attempts.
-func (gs *Groups) ReadCopy(ctx context.Context, group uint32, p string) (c Copy, err error) {
+func (gs *Groups) ReadCopy(ctx context.Context, group uint32, p string) (Copy, error) {
+	return gs.readCopy(ctx, group, p, owned)
+}
+
+func (gs *Groups) readCopy(ctx context.Context, group uint32, p string, how ownership) (c Copy, err error) {
 	for attempt := range tornReads {
 		if attempt > 0 {
 			if err := sleep.For(ctx, time.Millisecond<<attempt); err != nil {
@@ -59,6 +75,12 @@ func (gs *Groups) ReadCopy(ctx context.Context, group uint32, p string) (c Copy,
 			}
 		}
 		v, err := gs.Store.Read(ctx, group, format.RecordKey(p), 0, kv.MaxRecord)
+		if err == nil && how == borrowed {
+			rec, err := format.DecodeRecordInPlace(p, v.Data)
+			if err == nil && rec.IsInline() {
+				return Copy{Record: rec, buffer: v}, nil
+			}
+		}
 		if c, err = gs.decodeCopy(p, v, err); !errors.Is(err, format.ErrDamaged) {
 			return c, err
 		}
@@ -113,16 +135,54 @@ func (gs *Groups) ReadRecordEverywhere(ctx context.Context, p string) (*format.R
 	return gs.readRecordFrom(ctx, p, len(gs.IDs), nil)
 }
 
+// BorrowRecords is like ReadRecords, but may save copying the inline content of a few records. The
+// records are valid until the loan is released.
+func (gs *Groups) BorrowRecords(ctx context.Context, names ...string) ([]*format.Record, Loan, error) {
+	if len(gs.IDs) > 1 { // A quorum read compares copies, some of which arrive after its end.
+		records, err := gs.ReadRecords(ctx, names...)
+		return records, nil, err
+	}
+	records := make([]*format.Record, len(names))
+	loan := make(Loan, len(names))
+	for i, name := range names {
+		c, err := gs.readSingleGroup(ctx, name, borrowed)
+		if err != nil {
+			return nil, nil, err
+		}
+		records[i] = c.Record
+		loan[i] = c.buffer
+	}
+	return records, loan, nil
+}
+
+// Loan holds the buffers of borrowed records.
+type Loan []kv.Value
+
+// Release lets other reads reuse the buffers. Without it, they become garbage.
+func (l Loan) Release() {
+	for _, buffer := range l {
+		buffer.Release()
+	}
+	clear(l)
+}
+
+// readSingleGroup reads a record from a store with a single group.
+func (gs *Groups) readSingleGroup(ctx context.Context, p string, how ownership) (Copy, error) {
+	c, err := gs.readCopy(ctx, gs.IDs[0], p, how)
+	if err != nil {
+		rec, err := gs.readDamaged(ctx, p, gs.quorumError(ctx, &gs.counts.readFailures, 0, []error{err}))
+		return Copy{Record: rec}, err
+	}
+	if c.Record != nil {
+		gs.ObserveRead(c.Record.Timestamp, Item{Name: p})
+	}
+	return c, nil
+}
+
 func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough func([]Answer[Copy]) bool) (*format.Record, error) {
 	if len(gs.IDs) == 1 {
-		c, err := gs.ReadCopy(ctx, gs.IDs[0], p)
-		if err != nil {
-			return gs.readDamaged(ctx, p, gs.quorumError(ctx, &gs.counts.readFailures, 0, []error{err}))
-		}
-		if c.Record != nil {
-			gs.ObserveRead(c.Record.Timestamp, Item{Name: p})
-		}
-		return c.Record, nil
+		c, err := gs.readSingleGroup(ctx, p, owned)
+		return c.Record, err
 	}
 	damaged := &groupSet{}
 	var unreadable unreadableCopy
