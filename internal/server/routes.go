@@ -69,6 +69,10 @@ func (s *Server) routes() http.Handler {
 		mux.Handle(pattern, handler)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if x := observe.ExchangeOf(r); x != nil && x.Repository != "" { // The path is one of the API's.
+			images.ServeHTTP(w, r)
+			return
+		}
 		handler, pattern := mux.Handler(r)
 		if pattern == "/" || pattern == "" {
 			// Call the API handler directly. If the path is not clean, ServeMux would redirect to

@@ -224,7 +224,11 @@ func warn(s *config.Settings, log *slog.Logger) {
 
 // observers returns the observers that are notified of all requests.
 func (s *Server) observers() []observe.Observer {
-	list := append([]observe.Observer{&s.requests, s.monitor.Metrics}, s.traffic.Observers()...)
+	list := []observe.Observer{&s.requests}
+	if s.debug != nil && s.config.HTTP.Debug.Prometheus.Enabled {
+		list = append(list, s.monitor.Metrics)
+	}
+	list = append(list, s.traffic.Observers()...)
 	if s.logs.AccessLog != nil {
 		list = append(list, s.logs.AccessLog)
 	}

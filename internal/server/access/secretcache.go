@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
+	"hash"
 	"sync"
 )
 
@@ -14,7 +15,7 @@ const maxCached = 4096
 // secretCache maps secrets to values. It stores only the HMACs of the secrets, not the secrets
 // themselves. Each cache generates its own random HMAC key.
 type secretCache[V any] struct {
-	secret [32]byte
+	macs sync.Pool // of hash.Hash; a new HMAC costs more than a short message
 
 	mu     sync.Mutex
 	values map[sum]V
@@ -24,18 +25,24 @@ type sum [sha256.Size]byte
 
 func newSecretCache[V any]() *secretCache[V] {
 	m := &secretCache[V]{values: make(map[sum]V)}
-	_, _ = rand.Read(m.secret[:]) // never fails
+	key := make([]byte, sha256.Size)
+	_, _ = rand.Read(key) // never fails
+	m.macs.New = func() any { return hmac.New(sha256.New, key) }
 	return m
 }
 
 // sum returns the cache key for a list of strings.
 func (m *secretCache[V]) sum(texts ...string) sum {
-	h := hmac.New(sha256.New, m.secret[:])
+	const usualSize = 128
+	message := make([]byte, 0, usualSize)
 	for _, t := range texts {
-		h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(t))))
-		h.Write([]byte(t))
+		message = append(binary.BigEndian.AppendUint64(message, uint64(len(t))), t...)
 	}
-	return sum(h.Sum(nil))
+	mac := m.macs.Get().(hash.Hash)
+	defer m.macs.Put(mac)
+	defer mac.Reset()
+	mac.Write(message)
+	return sum(mac.Sum(message[:0]))
 }
 
 func (m *secretCache[V]) get(at sum) (V, bool) {

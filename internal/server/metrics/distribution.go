@@ -50,15 +50,22 @@ func (d *distribution) begin(route string) {
 	}
 }
 
-func (d *distribution) done(r *Request) {
-	handler := handlers[r.Route]
+func (d *distribution) newRecorder(kind requestKind) func(Request) {
+	handler := handlers[kind.route]
 	if handler == "" {
-		return
+		return func(Request) {}
 	}
-	method := strings.ToLower(known(r.Method))
-	d.inFlight.WithLabelValues(handler).Dec()
-	d.requests.WithLabelValues(handler, code(r.Status), method).Inc()
-	d.duration.WithLabelValues(handler, method).Observe(r.Took.Seconds())
-	d.received.WithLabelValues(handler).Observe(float64(r.In))
-	d.sent.WithLabelValues(handler).Observe(float64(r.Out))
+	method := strings.ToLower(kind.method)
+	inFlight := d.inFlight.WithLabelValues(handler)
+	requests := d.requests.WithLabelValues(handler, code(kind.status), method)
+	duration := d.duration.WithLabelValues(handler, method)
+	received := d.received.WithLabelValues(handler)
+	sent := d.sent.WithLabelValues(handler)
+	return func(r Request) {
+		inFlight.Dec()
+		requests.Inc()
+		duration.Observe(r.Took.Seconds())
+		received.Observe(float64(r.In))
+		sent.Observe(float64(r.Out))
+	}
 }

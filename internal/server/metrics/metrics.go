@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/storemetrics"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -94,6 +95,7 @@ type Metrics struct {
 	inFlight                prometheus.Gauge
 	repositories            *repositories
 	distribution            *distribution
+	recorders               memo.Cache[requestKind, func(Request)]
 	scans                   atomic.Pointer[scanBacklog] // the backlog of vulnerability scans; nil until scanning has begun
 }
 
@@ -117,6 +119,7 @@ func New(s Sources, maxRepositories int) *Metrics {
 		inFlight:     prometheus.NewGauge(prometheus.GaugeOpts{Namespace: namespace, Name: "http_requests_in_flight", Help: "Requests in flight."}),
 		repositories: newRepositories(maxRepositories),
 		distribution: newDistribution(),
+		recorders:    memo.Cache[requestKind, func(Request)]{Capacity: maxRecorders},
 	}
 	build := prometheus.NewGauge(prometheus.GaugeOpts{
 		Namespace: namespace, Name: "build_info", Help: "Always 1; the labels have the version of the program.",
@@ -146,14 +149,40 @@ func (m *Metrics) Begin(route string) {
 // Done records a completed request in the metrics.
 func (m *Metrics) Done(r Request) {
 	m.inFlight.Dec()
-	m.distribution.done(&r)
-	method := known(r.Method)
-	m.requests.WithLabelValues(r.Route, method, code(r.Status)).Inc()
-	m.duration.WithLabelValues(r.Route, method).Observe(r.Took.Seconds())
-	m.received.WithLabelValues(r.Route).Add(float64(r.In))
-	m.sent.WithLabelValues(r.Route).Add(float64(r.Out))
+	kind := requestKind{route: r.Route, method: known(r.Method), status: r.Status}
+	record, ok := m.recorders.Get(kind)
+	if !ok {
+		record = m.newRecorder(kind)
+		m.recorders.Put(kind, record, 1)
+	}
+	record(r)
 	if r.Aborted {
 		m.aborted.WithLabelValues(r.Route).Inc()
+	}
+}
+
+// requestKind has the labels of a request.
+type requestKind struct {
+	route, method string
+	status        int
+}
+
+// maxRecorders exceeds the kinds of requests that a registry usually gets.
+const maxRecorders = 1000
+
+// newRecorder looks up the series of a kind of request, which costs more than updating them.
+func (m *Metrics) newRecorder(kind requestKind) func(Request) {
+	requests := m.requests.WithLabelValues(kind.route, kind.method, code(kind.status))
+	duration := m.duration.WithLabelValues(kind.route, kind.method)
+	received := m.received.WithLabelValues(kind.route)
+	sent := m.sent.WithLabelValues(kind.route)
+	recordAsDistribution := m.distribution.newRecorder(kind)
+	return func(r Request) {
+		requests.Inc()
+		duration.Observe(r.Took.Seconds())
+		received.Add(float64(r.In))
+		sent.Add(float64(r.Out))
+		recordAsDistribution(r)
 	}
 }
 

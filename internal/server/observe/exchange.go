@@ -51,6 +51,8 @@ type Exchange struct {
 	Source  Source
 
 	refusing sync.Mutex
+	body     countingBody
+	response countingResponse
 }
 
 // SetRefused sets Refused. The concurrent mounts of a copy share one Exchange.
@@ -117,13 +119,14 @@ func Handler(next http.Handler, prefix string, proxies TrustedProxies, observers
 		if x.Route == "" {
 			x.Route = OwnRoute(r.URL.Path)
 		}
-		body := &countingBody{ReadCloser: r.Body}
+		x.body = countingBody{ReadCloser: r.Body}
+		x.response = countingResponse{ResponseWriter: w, began: x.Began}
+		body, out := &x.body, &x.response
 		r = r.WithContext(context.WithValue(kv.AsOf(r.Context(), x.Began), exchangeKey{}, x))
 		if r.Body != nil && r.Body != http.NoBody {
 			r.Body = body
 		}
 		x.Request = r
-		out := &countingResponse{ResponseWriter: w, began: x.Began}
 		out.Header().Set(requestIDHeader, x.ID)
 		for _, o := range observers {
 			o.Begun(x)

@@ -24,6 +24,9 @@ func NewTrustedProxies(h *config.HTTP) (TrustedProxies, error) {
 
 // includes reports whether an address belongs to a trusted proxy.
 func (t TrustedProxies) includes(address string) bool {
+	if len(t.networks) == 0 {
+		return false
+	}
 	a, err := netip.ParseAddr(address)
 	if err != nil {
 		return false
@@ -70,7 +73,7 @@ func (t TrustedProxies) client(r *http.Request) string {
 // set http.trustedproxies. If http.trustedproxies is set, it is assumed to list all proxies, and
 // unconfirmed always returns "".
 func (t TrustedProxies) Unconfirmed(r *http.Request) string {
-	if len(t.networks) > 0 || t.unix {
+	if len(t.networks) > 0 || t.unix || r.Header["X-Forwarded-For"] == nil {
 		return ""
 	}
 	list := hops(r)
@@ -98,6 +101,9 @@ func parseHop(hop string) (address netip.Addr, ok bool) {
 // requestID returns the ID that a trusted proxy has given to a request, or "".
 func (t TrustedProxies) requestID(r *http.Request) string {
 	id := r.Header.Get(requestIDHeader)
+	if id == "" {
+		return ""
+	}
 	if _, proxy := t.peer(r); !proxy || len(id) > 128 {
 		return ""
 	}
