@@ -82,7 +82,7 @@ func (c *conn) uncork() (err error) {
 	c.isUncorking = true
 	for data := c.pending; len(data) > 0 && err == nil; {
 		c.mu.Unlock()
-		err = c.send(data)
+		err = c.send(data, nil)
 		c.mu.Lock()
 		data = c.late
 		c.late = nil
@@ -110,7 +110,7 @@ func (c *conn) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 	if len(c.pending) == 0 {
-		return c.Conn.Write(p)
+		return c.write(p)
 	}
 	err := c.send(c.pending, p)
 	c.pending = c.pending[:0]
@@ -120,8 +120,27 @@ func (c *conn) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (c *conn) send(parts ...[]byte) error {
-	vector := net.Buffers(parts)
+// write sends p without a cork.
+func (c *conn) write(p []byte) (int, error) {
+	sent := tryWrite(c.Conn, p, nil)
+	if sent == len(p) {
+		return sent, nil
+	}
+	n, err := c.Conn.Write(p[sent:])
+	return sent + n, err
+}
+
+// send sends the collected bytes, followed by tail.
+func (c *conn) send(collected, tail []byte) error {
+	sent := tryWrite(c.Conn, collected, tail)
+	if sent == len(collected)+len(tail) {
+		return nil
+	}
+	sentOfCollected := min(sent, len(collected))
+	vector := net.Buffers{collected[sentOfCollected:]}
+	if len(tail) > 0 {
+		vector = append(vector, tail[sent-sentOfCollected:])
+	}
 	_, err := vector.WriteTo(c.Conn)
 	if err != nil {
 		_ = c.Close() // Data that was reported as written is lost, so nothing may follow it.

@@ -89,6 +89,42 @@ func TestWritesOfAnySizeArriveInOrder(t *testing.T) {
 	}
 }
 
+// The small buffers of the socket cut writes in the collected bytes and after them.
+func TestPartialWritesAreContinued(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer listener.Close()
+	client, err := net.Dial("tcp", listener.Addr().String())
+	require.NoError(t, err)
+	defer client.Close()
+	server, err := listener.Accept()
+	require.NoError(t, err)
+	require.NoError(t, server.(*net.TCPConn).SetWriteBuffer(32<<10))
+	c := &conn{Conn: server, slots: semaphore.NewWeighted(1)}
+	content := make([]byte, 8<<20)
+	source := rand.NewChaCha8([32]byte{})
+	_, _ = source.Read(content)
+	go func() {
+		defer server.Close()
+		random := rand.New(source)
+		for rest := bytes.NewBuffer(content); rest.Len() > 0; {
+			isCorked := random.IntN(4) > 0 && c.cork()
+			for range random.IntN(12) {
+				part := rest.Next(random.IntN(1 << (12 + random.IntN(7))))
+				n, err := c.Write(part)
+				assert.NoError(t, err)
+				assert.Len(t, part, n)
+			}
+			if isCorked {
+				assert.NoError(t, c.uncork())
+			}
+		}
+	}()
+	got, err := io.ReadAll(client)
+	require.NoError(t, err)
+	require.True(t, bytes.Equal(content, got))
+}
+
 func TestSmallResponseTakesOneWriteWhileBuffersLast(t *testing.T) {
 	server, writes := newServer(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", "50000")
