@@ -28,19 +28,22 @@ import (
 var everydayCosts = map[string]map[string]cost{
 	"single": {
 		"push":   {reads: 40, writes: 28, syncs: 5, entries: 0, allocations: 8500},
-		"pull":   {reads: 10, writes: 0, syncs: 0, entries: 0, allocations: 2500},
+		"pull":   {reads: 10, writes: 0, syncs: 0, entries: 0, allocations: 2200},
+		"mount":  {reads: 4, writes: 3, syncs: 1, entries: 0, allocations: 800},
 		"tag":    {reads: 12, writes: 5, syncs: 1, entries: 0, allocations: 1400},
 		"delete": {reads: 23, writes: 12, syncs: 1, entries: 0, allocations: 2800},
 	},
 	"cluster": {
 		"push":   {reads: 40, writes: 7, syncs: 7, entries: 7, allocations: 15500},
-		"pull":   {reads: 10, writes: 0, syncs: 0, entries: 0, allocations: 3500},
+		"pull":   {reads: 10, writes: 0, syncs: 0, entries: 0, allocations: 2800},
+		"mount":  {reads: 4, writes: 1, syncs: 1, entries: 1, allocations: 1600},
 		"tag":    {reads: 12, writes: 2, syncs: 2, entries: 2, allocations: 2900},
 		"delete": {reads: 23, writes: 4, syncs: 4, entries: 4, allocations: 6500},
 	},
 	"groups": {
 		"push":   {reads: 72, writes: 58, syncs: 58, entries: 0, allocations: 11500},
-		"pull":   {reads: 20, writes: 0, syncs: 0, entries: 0, allocations: 3200},
+		"pull":   {reads: 20, writes: 0, syncs: 0, entries: 0, allocations: 2900},
+		"mount":  {reads: 6, writes: 6, syncs: 6, entries: 0, allocations: 1200},
 		"tag":    {reads: 24, writes: 10, syncs: 10, entries: 0, allocations: 2200},
 		"delete": {reads: 46, writes: 24, syncs: 24, entries: 0, allocations: 5300},
 	},
@@ -75,6 +78,9 @@ var everydayOperations = []struct {
 	{"pull", func(c registrytest.Client, tag string, image registrytest.Manifest) {
 		c.Pull("shop/app", tag, image)
 	}},
+	{"mount", func(c registrytest.Client, _ string, image registrytest.Manifest) {
+		c.Expect(http.StatusCreated, "POST", "/v2/shop/other/blobs/uploads/?from=shop/app&mount="+image.Blobs[1].Digest.String(), nil)
+	}},
 	{"tag", func(c registrytest.Client, tag string, image registrytest.Manifest) {
 		c.Expect(http.StatusCreated, "PUT", "/v2/shop/app/manifests/"+tag+"-stable", image.Content, "Content-Type", image.MediaType)
 	}},
@@ -108,6 +114,7 @@ func TestCostsOfEverydayOperations(t *testing.T) {
 			}
 		})
 	}
+	t.Run("garbage of a small pull", testGarbageOfSmallPull)
 }
 
 // startTraced starts a registry for each storage section, and returns the first one. The registries
