@@ -145,6 +145,7 @@ soak-models: ## run the models and the simulations with their planted bugs, and 
 	$(TEST) -timeout 4h ./internal/store/catchup -run TestSimulation -seeds=$(call seeds,1000) -planted
 	$(TEST) -timeout 4h ./internal/bucket -run TestSimulation -seeds=$(call seeds,1000) -planted
 	$(TEST) -timeout 4h ./internal/admin/blockadmin -run PlantedBugs -planted
+	$(TEST) -timeout 4h ./internal/admin/blockadmin -run TestModelOfPurgedBlocks -seeds=$(call seeds,1000)
 	$(TEST) -timeout 4h ./internal/admin/scanner -run TestModel -seeds=$(call seeds,500) -planted
 	$(TEST) -timeout 4h ./internal/server -run TestModelOfBlocks -seeds=$(call seeds,500) -planted
 	$(TEST) -timeout 4h ./internal/server/teamretention -run PlantedBugs -planted

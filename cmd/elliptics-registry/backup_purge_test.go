@@ -174,8 +174,18 @@ func TestPurgeDestroysOnlyWhatItNames(t *testing.T) {
 	s.Run(0, "undelete multi:1")
 	api.Pull("multi", "1", deleted)
 
+	inner := registrytest.Index(builtImage("", registrytest.Layer("another platform")))
+	outer := api.Push("nested", registrytest.Index(inner), "1")
+	s.Run(0, "rm nested:1")
+	s.Run(0, "rm nested@"+string(inner.Digest))
+	for _, flag := range []string{" --dry-run", " --yes"} {
+		said := s.Run(0, "purge nested@"+string(inner.Children[0].Digest)+flag)
+		require.Contains(t, said, string(inner.Digest)+" (deleted) cannot be restored")
+		require.Contains(t, said, string(outer.Digest)+" (deleted) cannot be restored")
+	}
+
 	s.Run(0, "rm app:1")
 	said := s.Run(cli.StatusProblems, "purge --yes app@"+string(base.Digest))
-	require.Contains(t, said, "(deleted) cannot be restored without this blob")
+	require.Contains(t, said, "(deleted) cannot be restored without the purged content")
 	require.Contains(t, said, "  multi:1\n")
 }

@@ -79,11 +79,11 @@ policy:
 	reconfigure(", except: [v1.4]", "")
 	require.Contains(t, run("lead", "undelete URL shop/base:v1.4").Failure(t), "INC-17")
 
-	statuses := []int{1, 1, 0} // The layer stays readable until the last purge.
-	for i, image := range slices.Concat(uses.Copies, uses.Descendants) {
-		s.Run(statuses[i], strings.Replace(steps[4][1], "shop/base@"+string(bad.Digest), image.Repository+"@"+string(image.Digest), 1))
-		require.Equal(t, http.StatusNotFound, pull(image.Repository, string(image.Digest)))
+	s.Run(0, steps[4][1])
+	for _, image := range slices.Concat(uses.Copies, uses.Descendants) {
+		require.Equal(t, http.StatusNotFound, s.As("node").Status("GET", "/v2/"+image.Repository+"/blobs/"+string(backdoor.Digest)))
 	}
+	require.Equal(t, http.StatusOK, pull("staging/base", "current"))
 	again := s.As("ci").Do("PUT", "/v2/shop/base/manifests/17", bad.Content, "Content-Type", bad.MediaType)
 	require.Contains(t, again.Text(), "INC-17")
 }

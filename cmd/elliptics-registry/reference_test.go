@@ -46,13 +46,13 @@ Every command that can preview its changes takes ~--dry-run~, or ~-d~. It then c
 
 Some commands act only with ~--yes~: CONSENTING.
 
-Without that flag, they print their preview and exit with status 2, so that a script cannot mistake the preview for the change. With ~--dry-run~, the same preview has status 0.
+Without that flag, they print their preview and exit with status 2, so that a script cannot mistake the preview for the change. With ~--dry-run~, the same preview has status 0, or 1 if it reports a problem, as ~purge~ can.
 
 These cases differ:
 
 | command | without ~--yes~ |
 | --- | --- |
-| ~block add~ | It acts at once, unless it warns of a running image, a shared platform, an ended delay, or a possibly related image. It then exits with status 2. |
+| ~block add~ | It acts at once, unless it blocks layers, or warns of a running image, a shared platform, an ended delay, or a possibly related image. It then exits with status 2. |
 | ~mirror block~ | It acts at once, unless that ends a delay. It then exits with status 2. |
 | ~copy~ | It acts at once, unless the copies of a whole repository could make retention delete other images. It then exits with status 2. |
 | ~garbage-collect~ | It acts at once, except for the first run on [Distribution's layout](../elliptics/distribution.md#collect-garbage), which exits with status 2. |
@@ -73,7 +73,7 @@ The help of a destructive command says what it removes, and whether that can be 
 | ~cluster rejoin --accept-loss~ | It discards the pushes that only this machine has. |
 | ~garbage-collect --now~ | It frees space immediately, so deleted images can no longer be restored. |
 | ~merge --gone~ | It gives up the unreachable or wiped nodes, and the data that only they had. |
-| ~purge --yes~ | It removes a manifest or a blob permanently. |
+| ~purge --yes~ | It permanently removes a manifest, a blob, or all that a block covers. |
 | ~purge --backups~ | It also deletes the purged blobs from the bucket, so earlier snapshots lose the images that need them. |
 | ~--accept-loss~ of ~repair~ and ~scrub~ | It discards data that no group can read. |
 | ~team apply --remove-robots~ | It removes the robots that are not in the file, and permanently revokes their tokens. |

@@ -137,6 +137,7 @@ var jsonDocuments = map[string]struct {
 	"mirror blocked":                 {"mirror blocked", mirroradmin.BlockList{}},
 	"probe":                          {"", probe.Report{}}, // TestProbe runs it
 	"purge":                          {"purge --yes shop/app@DIGEST", backupcmd.PurgeReport{}},
+	"purge --blocked":                {"", backupcmd.BlockedPurgeReport{}}, // TestPurgeOfABlock runs it
 	"repository rm":                  {"repository rm shop/old", imageadmin.RepositoryRemoval{}},
 	"running confirm":                {"", running.Release{}}, // TestRunningImages runs these four
 	"running list":                   {"", running.EnvironmentList{}},

@@ -22,6 +22,9 @@ type Purge struct {
 	// have them any more.
 	Repository string
 	Digest     digest.Digest
+	// Manifests and Blobs replace Repository and Digest for the purge of a block. The manifests
+	// stand for their blobs, and are looked up in every repository of the snapshots.
+	Manifests, Blobs []digest.Digest
 	// Kept lists the platforms and attachments that the registry's purge has kept.
 	Kept []digest.Digest
 	// Gone lists more blobs to delete: those that the registry has just purged from its own storage
@@ -55,18 +58,13 @@ func (b *Backup) Purge(ctx context.Context, request Purge) (done Purged, err err
 	if err != nil {
 		return done, err
 	}
-	image, err := b.findImage(ctx, h, request)
+	selected, err := b.selectBlobs(ctx, h, request)
 	if err != nil {
 		return done, err
 	}
-	selected := append([]digest.Digest{request.Digest}, request.Gone...)
-	for _, m := range image {
-		selected = append(selected, m.Blobs...)
-	}
-	slices.Sort(selected)
 	var keys []string
 	var absent []digest.Digest
-	for _, d := range slices.Compact(selected) {
+	for _, d := range union(selected, request.Gone) {
 		objects, err := b.bucket.ObjectsOf(ctx, d)
 		if err != nil {
 			return done, err
@@ -110,6 +108,28 @@ func (b *Backup) Purge(ctx context.Context, request Purge) (done Purged, err err
 	return done, err
 }
 
+// selectBlobs returns the blobs that a request names, or that its manifests have in any snapshot.
+func (b *Backup) selectBlobs(ctx context.Context, h *layout.History, request Purge) ([]digest.Digest, error) {
+	if request.Digest == "" {
+		selected := slices.Clone(request.Blobs)
+		manifests := slices.Sorted(slices.Values(request.Manifests))
+		_, err := b.snapshotsWith(ctx, h, func(m *layout.Manifest) bool {
+			_, isSelected := slices.BinarySearch(manifests, m.Digest)
+			if isSelected {
+				selected = append(selected, m.Blobs...)
+			}
+			return isSelected
+		})
+		return selected, err
+	}
+	image, err := b.findImage(ctx, h, request)
+	selected := []digest.Digest{request.Digest}
+	for _, m := range image {
+		selected = append(selected, m.Blobs...)
+	}
+	return selected, err
+}
+
 // hasVersions reports whether the bucket has a version of a blob that the registry lacks.
 func (b *Backup) hasVersions(ctx context.Context, blobs []digest.Digest) (bool, error) {
 	for _, d := range blobs {
@@ -120,8 +140,12 @@ func (b *Backup) hasVersions(ctx context.Context, blobs []digest.Digest) (bool, 
 		if !found {
 			continue
 		}
-		if kept, err := b.store.KnowsBlob(ctx, d); err != nil || !kept {
-			return err == nil, err
+		kept, err := b.store.KnowsBlob(ctx, d)
+		if err != nil {
+			return false, err
+		}
+		if !kept {
+			return true, nil
 		}
 	}
 	return false, nil

@@ -24,6 +24,8 @@ const (
 	denylistInterval = 5 * time.Second
 	// denylistTimeout bounds such a read.
 	denylistTimeout = 9 * time.Second
+	// BlockDelay is the time within which every machine that reaches the storage enforces a block.
+	BlockDelay = 2 * denylistInterval
 	// CacheDenylistTTL is the age at which CacheDenylist reads the denylist again.
 	CacheDenylistTTL = 3 * time.Second
 	// cacheDenylistTimeout bounds such a read, for which a pull waits.

@@ -232,6 +232,9 @@ func (f *holdFinder) addFormerIndex(index db.User) {
 		// orphan.
 		return
 	}
+	if rec != nil && rec.Attrs[db.AttrReleased] != nil { // The index was purged for another platform.
+		return
+	}
 	f.Announced = max(f.Announced, index.Announced())
 	f.Orphaned = true
 	if rec != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -31,7 +32,7 @@ type Holders struct {
 	Remaining []gc.Remaining
 	// HasBlockedLayer means that a block already refuses one of the Layers.
 	HasBlockedLayer bool
-	// Broken lists the deleted images that cannot be restored without the purged blob.
+	// Broken lists the deleted images that cannot be restored without the purged blob or platform.
 	Broken []Image
 	// Unsearched lists the repositories that cannot be read completely.
 	Unsearched []string
@@ -79,7 +80,7 @@ func FindHolders(ctx context.Context, store *images.Store, request gc.Purge, don
 	defer index.Close()
 	uses, err := index.Select(ctx, func(string) bool { return true }, nil, func(repository string, d digest.Digest) (bool, error) {
 		m, err := f.examine(ctx, repository, d)
-		if m.reason == "" && len(m.layers) == 0 {
+		if m.reason == "" && len(m.layers) == 0 && !m.isBroken {
 			return false, err
 		}
 		f.matches[db.Object{Repository: repository, Digest: d}] = m
@@ -102,8 +103,7 @@ type finder struct {
 	manifests    map[digest.Digest]bool          // including the kept platforms and attachments
 	blobs        map[digest.Digest]bool          // of the purged manifests, or the purged blob
 	byDiffID     map[digest.Digest]digest.Digest // the purged layers
-	fingerprints []digest.Digest
-	judge        denylist.Judge // covers the copies and descendants
+	fingerprints *denylist.List                  // of the purged manifests
 
 	matches map[db.Object]match
 }
@@ -113,6 +113,13 @@ type match struct {
 	layers       []digest.Digest // as the purged image names them
 	reason       string          // set for a copy, a variant, or a descendant
 	isBuildCache bool
+	isBroken     bool // it is an index, and loses a purged manifest
+}
+
+var reasons = map[denylist.Relation]string{
+	denylist.Copy:       "is a copy",
+	denylist.Variant:    "differs only in its settings",
+	denylist.Descendant: "is built on the purged image",
 }
 
 func newFinder(store *images.Store, request gc.Purge, done gc.Purged) *finder {
@@ -123,10 +130,11 @@ func newFinder(store *images.Store, request gc.Purge, done gc.Purged) *finder {
 	if !done.Manifest {
 		f.blobs[request.Digest] = true
 	}
+	var fingerprints []digest.Digest
 	for _, d := range slices.Sorted(maps.Keys(done.Parts)) {
 		parts := done.Parts[d]
 		f.manifests[d] = true
-		f.fingerprints = append(f.fingerprints, parts.Fingerprints...)
+		fingerprints = append(fingerprints, parts.Fingerprints...)
 		for _, blob := range slices.Concat(parts.Blobs, parts.Children) {
 			id := parts.DiffIDs[blob]
 			if denylist.IsEmptyLayer(blob) || denylist.IsEmptyLayer(id) {
@@ -143,7 +151,7 @@ func newFinder(store *images.Store, request gc.Purge, done gc.Purged) *finder {
 			f.manifests[kept.Digest] = true
 		}
 	}
-	f.judge = store.Judge(denylist.New(denylist.Entry{Image: denylist.ImageName(request.Digest), Parts: f.fingerprints}))
+	f.fingerprints = denylist.New(denylist.Entry{Image: denylist.ImageName(request.Digest), Parts: fingerprints})
 	return f
 }
 
@@ -152,7 +160,7 @@ func (f *finder) examine(ctx context.Context, repository string, d digest.Digest
 		if repository == f.request.Repository { // It is purged, or the purge has named it.
 			return found, nil
 		}
-		found.reason = "is a copy"
+		found.reason = reasons[denylist.Copy]
 	}
 	m, err := f.store.ManifestEvenIfDeleted(ctx, repository, d)
 	if errors.Is(err, images.ErrManifestUnknown) {
@@ -162,6 +170,10 @@ func (f *finder) examine(ctx context.Context, repository string, d digest.Digest
 		return found, err
 	}
 	doc := m.Document()
+	found.isBroken = repository == f.request.Repository && slices.ContainsFunc(doc.Manifests, func(entry v1.Descriptor) bool {
+		_, isPurged := f.done.Parts[entry.Digest]
+		return isPurged
+	})
 	build := new(denylist.Build)
 	if len(f.byDiffID) > 0 {
 		if build, err = f.store.StoredBuild(ctx, repository, doc); err != nil {
@@ -169,23 +181,14 @@ func (f *finder) examine(ctx context.Context, repository string, d digest.Digest
 		}
 	}
 	found.layers, err = f.layersIn(ctx, doc, build)
-	if err != nil || len(found.layers) == 0 || found.reason != "" {
+	if err != nil {
 		return found, err
+	}
+	if len(found.layers) == 0 || found.reason != "" {
+		return found, nil
 	}
 	found.isBuildCache = doc.IsIndex() || (doc.Config != nil && strings.Contains(doc.Config.MediaType, "buildkit.cacheconfig"))
-	isPurged := func(fingerprint digest.Digest) bool { return slices.Contains(f.fingerprints, fingerprint) }
-	switch {
-	case isPurged(build.CopyFingerprint()), isPurged(denylist.ArtifactFingerprint(doc)):
-		found.reason = "is a copy"
-	case isPurged(build.BaseFingerprint()):
-		found.reason = "differs only in its settings"
-	default:
-		entries, err := f.judge.CoveringManifest(ctx, denylist.Place{Repository: repository}, m)
-		if len(entries) > 0 {
-			found.reason = "is built on the purged image"
-		}
-		return found, err
-	}
+	found.reason = reasons[f.fingerprints.RelationOf(doc, build)]
 	return found, nil
 }
 
@@ -237,6 +240,12 @@ func (f *finder) summarize(selected []search.UsedImage, blocks *denylist.List) (
 	for _, u := range selected {
 		m := matchOf(u)
 		image := Image{Repository: u.Repository, Digest: u.Digest, Tags: u.Tags, Deleted: u.Deleted}
+		if m.isBroken {
+			h.Broken = appendLimited(h.Broken, image)
+			for _, outer := range u.Indexes {
+				h.Broken = appendLimited(h.Broken, Image{Repository: u.Repository, Digest: outer.Digest, Deleted: outer.Deleted})
+			}
+		}
 		if isBlobRemoved && (u.Repository == f.request.Repository || len(f.done.Shared) == 0) {
 			if u.Deleted && len(m.layers) > 0 {
 				h.Broken = appendLimited(h.Broken, image)

@@ -1,5 +1,5 @@
-// Package purge removes a manifest or a blob permanently, first from the registry, and then from
-// its backup in the bucket.
+// Package purge permanently removes a manifest, a blob, or all that a block covers, first from the
+// registry, and then from its backup in the bucket.
 package purge
 
 import (
@@ -19,7 +19,7 @@ type Options struct {
 	// Sync waits until the backup is up to date. It is required with Backup.
 	Sync func(context.Context) error
 	// Removed, if not nil, is told what has left the registry, even if that step has then failed.
-	// It is called before the deletions in the bucket, which can take long.
+	// Run calls it before the deletions in the bucket, which can take long.
 	Removed func(gc.Purged)
 }
 
@@ -40,12 +40,8 @@ var (
 // registry no longer has them, or has had to keep a part of the image, so a failed purge can be
 // repeated. It fails with ErrNotStarted if another registry writes to the same bucket.
 func Run(ctx context.Context, store *images.Store, request gc.Purge, opt Options) (done Result, err error) {
-	if opt.Backup != nil {
-		// Another registry may need the blobs. Other errors of the bucket must not delay the
-		// removal from this registry, which is often urgent, as when an image has leaked a secret.
-		if err := opt.Backup.CheckDeletion(ctx); errors.Is(err, bucket.ErrShared) {
-			return done, fmt.Errorf("%w: %w", ErrNotStarted, err)
-		}
+	if err := checkBucket(ctx, opt); err != nil {
+		return done, err
 	}
 	done.Registry, err = fromRegistry(ctx, store, request, opt.Backup)
 	if opt.Removed != nil {
@@ -65,14 +61,24 @@ func Run(ctx context.Context, store *images.Store, request gc.Purge, opt Options
 	purged, bucketErr := fromBucket(ctx, opt, inBucket)
 	done.Bucket = &purged
 	switch {
-	case errors.Is(bucketErr, bucket.ErrVersionsUnknown):
-		return done, bucketErr
 	case bucketErr != nil:
-		return done, fmt.Errorf("%w: %w", ErrBucketFailed, bucketErr)
+		return done, bucketErr
 	case isUnknown && (len(purged.Blobs) > 0 || purged.Versioned):
 		return done, nil
 	}
 	return done, err
+}
+
+// checkBucket fails if another registry may need the blobs. Other errors of the bucket must not
+// delay the removal from this registry, which is often urgent.
+func checkBucket(ctx context.Context, opt Options) error {
+	if opt.Backup == nil {
+		return nil
+	}
+	if err := opt.Backup.CheckDeletion(ctx); errors.Is(err, bucket.ErrShared) {
+		return fmt.Errorf("%w: %w", ErrNotStarted, err)
+	}
+	return nil
 }
 
 // fromRegistry purges content from the registry. If the registry has erased the manifest, the
@@ -95,8 +101,12 @@ func fromBucket(ctx context.Context, opt Options, request bucket.Purge) (bucket.
 		// Let the backup finish first. Otherwise, an upload in progress could put a blob back into
 		// the bucket after its deletion.
 		if err := opt.Sync(ctx); err != nil {
-			return bucket.Purged{}, err
+			return bucket.Purged{}, fmt.Errorf("%w: %w", ErrBucketFailed, err)
 		}
 	}
-	return opt.Backup.Purge(ctx, request)
+	done, err := opt.Backup.Purge(ctx, request)
+	if err != nil && !errors.Is(err, bucket.ErrVersionsUnknown) {
+		err = fmt.Errorf("%w: %w", ErrBucketFailed, err)
+	}
+	return done, err
 }

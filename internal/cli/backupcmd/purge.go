@@ -46,7 +46,7 @@ type PurgeReport struct {
 	Remaining []gc.Remaining `json:"remaining,omitempty"`
 	// Layers names the other images that have each layer.
 	Layers []purge.SharedLayer `json:"layers,omitempty"`
-	// Broken lists deleted images that cannot be restored without the purged blob.
+	// Broken lists deleted images that cannot be restored without the purged blob or platform.
 	Broken []purge.Image `json:"broken,omitempty"`
 	// Unsearched lists the repositories that may have further copies.
 	Unsearched []string `json:"unsearched,omitempty"`
@@ -90,17 +90,25 @@ func Purge() *cobra.Command {
 	var report cli.ReportFlags
 	var consent cli.Consent
 	var scope purgeScope
+	var isBlock bool
 	cmd := &cobra.Command{
 		Use:   "purge REPOSITORY@DIGEST",
-		Short: "Remove a manifest or a blob immediately and permanently",
-		Long: `Remove a manifest or a blob from all replicas immediately and permanently, for example a
-secret that was pushed by mistake.
+		Short: "Remove a manifest, a blob, or all that a block covers, permanently",
+		Long: `Remove a manifest, a blob, or all that a block covers from all replicas, immediately and
+permanently.
 
-Purging a manifest also removes its tags, each platform that no tag or other index keeps,
-the attachments of these manifests, and their blobs. Layers that other live or deleted
+To erase a leaked secret or a malicious image, run "block add", and then give the block's
+digest with --blocked. That removes the covered images in every repository, including
+untagged and deleted ones, build caches, and attachments, and the blocked layers. If an
+immutable tag or a running image is in the way, it names them all, and removes nothing.
+It exits with status 1 while covered content stays in the registry or its bucket, so add
+--backups if you have one. The block stays.
+
+The purge of one manifest also removes its tags, each platform that no tag or other index
+keeps, the attachments of these manifests, and their blobs. Layers that other live or deleted
 images share are kept, and listed with up to ` + strconv.Itoa(purge.MaxImages) + ` of those images. To purge a part of an
-existing image or index, remove that image or index first. The purge of a blob names the
-deleted images that can no longer be restored.
+existing image or index, remove that image or index first. The purge of a blob or a platform
+names the deleted images that can no longer be restored.
 
 While a layer stays readable in any repository, in the files of a replaced Distribution
 registry, or with --backups as an old version in the bucket, the command names the place,
@@ -121,8 +129,13 @@ back. A pull-through cache fetches it again, unless "mirror block" forbids that.
 A purge cannot be undone. On Elliptics servers, every group must be reachable. Registries
 can keep running, but running downloads of the blob fail. The bytes stay on disk until
 "garbage-collect --now" compacts the data files.` + cli.ConsentHelp + cli.ExitHelp,
+		Example: `  elliptics-registry purge --blocked sha256:5d41c0ffee12 --backups --yes
+  elliptics-registry purge shop/app@sha256:e9ac4da38a3e --dry-run`,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+			if isBlock {
+				return purgeBlocked(cmd, &flags, &report, args[0], scope, consent)
+			}
 			want, err := target.ParseReference(args[0])
 			if err != nil {
 				return err
@@ -144,11 +157,7 @@ can keep running, but running downloads of the blob fail. The bytes stay on disk
 				local.WarnBeforeRemoval(cmd, store, want)
 				tool := &bucketTool{cmd, settings, s, store, &report}
 				return local.WithAudit(settings, consent.IsPreview(), local.AuditRecord(access.ActionPurge, want), func() error {
-					err := runPurge(tool, request, scope)
-					if errors.Is(err, errStaysReadable) && !consent.Yes && !consent.IsDryRun() {
-						return nil // The preview then fails for lack of --yes.
-					}
-					return err
+					return yieldToConsent(runPurge(tool, request, scope), consent)
 				})
 			})
 		}),
@@ -157,31 +166,53 @@ can keep running, but running downloads of the blob fail. The bytes stay on disk
 	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().BoolVar(&scope.backups, "backups", false, "also delete the blobs from the registry's bucket")
 	cmd.Flags().BoolVar(&scope.keepShared, "keep-shared", false, "succeed although other images, such as a base, keep some layers")
+	cmd.Flags().BoolVar(&isBlock, "blocked", false, "take the digest of a block, and remove all that it covers, in every repository")
+	cmd.Flags().BoolVar(&scope.builtOn, "built-on", false, "with --blocked, also remove the blocked images that are built on the image")
+	cmd.Flags().BoolVar(&scope.includeRunning, "include-running", false, "with --blocked, also remove the images that an environment runs")
 	consent.Attach(cmd, "remove it; this cannot be undone", "nothing was removed; to purge it, add --yes, which cannot be undone")
 	return cmd
 }
 
-var errStaysReadable = errors.New("the content stays readable")
+var (
+	errStaysReadable  = errors.New("the content stays readable")
+	errUnfinishedPush = staysReadable("if its unfinished push is still running, which may bring the image back; repeat the command in a minute")
+	errVersionsStay   = staysReadable("because " + local.VersioningWarning + ", and repeat the command")
+)
 
-type purgeScope struct{ backups, keepShared bool }
+// yieldToConsent lets a preview without --dry-run fail for lack of --yes instead.
+func yieldToConsent(err error, consent cli.Consent) error {
+	if errors.Is(err, errStaysReadable) && !consent.Yes && !consent.IsDryRun() {
+		return nil
+	}
+	return err
+}
 
-func runPurge(t *bucketTool, request gc.Purge, scope purgeScope) (err error) {
+type purgeScope struct{ backups, keepShared, builtOn, includeRunning bool }
+
+// purgeOptions finds mistakes in the bucket's settings before anything is removed.
+func purgeOptions(t *bucketTool, scope purgeScope) (opt purge.Options, err error) {
+	if !scope.backups {
+		return opt, nil
+	}
+	opt.Sync = func(context.Context) error {
+		_, err := t.sync(defaultSyncTimeout)
+		return err
+	}
+	opt.Backup, err = t.backup()
+	return opt, err
+}
+
+func runPurge(t *bucketTool, request gc.Purge, scope purgeScope) error {
+	opt, err := purgeOptions(t, scope)
+	if err != nil {
+		return err
+	}
 	var report PurgeReport
-	opt := purge.Options{Removed: func(done gc.Purged) {
+	opt.Removed = func(done gc.Purged) {
 		report = newPurgeReport(request, done)
 		printPurged(t.text(), &report)
 		if done.Manifest || len(done.Gone) > 0 {
 			printBytesOnDisk(t)
-		}
-	}}
-	if scope.backups { // Find mistakes in the settings before anything is removed.
-		opt.Backup, err = t.backup()
-		if err != nil {
-			return err
-		}
-		opt.Sync = func(context.Context) error {
-			_, err := t.sync(defaultSyncTimeout)
-			return err
 		}
 	}
 	done, err := purge.Run(t.cmd.Context(), t.store, request, opt)
@@ -198,10 +229,10 @@ func runPurge(t *bucketTool, request gc.Purge, scope purgeScope) (err error) {
 		err = errors.Join(err, findHolders(t, request, done.Registry, &report))
 	}
 	if report.UnfinishedPush {
-		err = errors.Join(err, staysReadable("if its unfinished push is still running, which may bring the image back; repeat the command in a minute"))
+		err = errors.Join(err, errUnfinishedPush)
 	}
 	if done.Bucket != nil && done.Bucket.Versioned {
-		err = errors.Join(err, staysReadable("because "+local.VersioningWarning+", and repeat the command"))
+		err = errors.Join(err, errVersionsStay)
 	}
 	report.Complete = err == nil
 	report.Bucket = done.Bucket
@@ -213,13 +244,18 @@ func runPurge(t *bucketTool, request gc.Purge, scope purgeScope) (err error) {
 	} else if !errors.Is(err, purge.ErrBucketFailed) {
 		printBucketPurged(t, done.Bucket, request.DryRun)
 	}
-	if len(report.Evicted) > 0 {
-		fmt.Fprintln(t.text(), "a machine that has served a blob from the bucket removes it from its cache within a minute")
-		if !request.DryRun {
-			local.RecountEvicted(t.cmd.Context(), t.store)
-		}
-	}
+	noteEvicted(t, report.Evicted, request.DryRun)
 	return errors.Join(target.AsProblem(err), t.report.Write(t.cmd.OutOrStdout(), report))
+}
+
+func noteEvicted(t *bucketTool, evicted []digest.Digest, isDryRun bool) {
+	if len(evicted) == 0 {
+		return
+	}
+	fmt.Fprintln(t.text(), "a machine that has served a blob from the bucket removes it from its cache within a minute")
+	if !isDryRun {
+		local.RecountEvicted(t.cmd.Context(), t.store)
+	}
 }
 
 func newPurgeReport(request gc.Purge, done gc.Purged) PurgeReport {
@@ -260,7 +296,7 @@ func findHolders(t *bucketTool, request gc.Purge, done gc.Purged, report *PurgeR
 		fmt.Fprintln(t.text(), `to stop all downloads of a leaked file, run "block add IMAGE --file PATH" on an image that has it`)
 	}
 	for _, image := range h.Broken {
-		fmt.Fprintf(t.text(), "%s cannot be restored without this blob\n", image)
+		fmt.Fprintf(t.text(), "%s cannot be restored without the purged content\n", image)
 	}
 	switch {
 	case h.IsCatalogDamaged:
@@ -281,32 +317,15 @@ func firstOf(places []string) string {
 
 // findLeftovers adds the unfinished uploads and Distribution's files to a report, and prints them.
 // It fails with errStaysReadable if a part of the image stays readable there, or in the registry.
-func findLeftovers(t *bucketTool, request gc.Purge, report *PurgeReport, scope purgeScope) error {
-	uploads, err := gc.New(t.store, gc.Options{}).UnfinishedUploads(t.cmd.Context())
-	if err != nil {
-		cli.PrintWarning(t.cmd, "cannot list the unfinished uploads, which may hold a copy of a layer: "+err.Error())
-	}
-	report.Uploads = slices.DeleteFunc(uploads, func(u gc.UnfinishedUpload) bool { return u.Repository != request.Repository })
-	for _, u := range report.Uploads {
-		fmt.Fprintf(t.text(), "the unfinished upload %s (%s) may hold a copy of a layer until %s; once it has been idle for 15 minutes, this removes it: %s\n",
-			u.ID, cli.Size(u.Bytes), u.Expires.Format(time.RFC3339), target.SuggestLocal(t.cmd, "garbage-collect", "--now"))
-	}
+func findLeftovers(t *bucketTool, request gc.Purge, report *PurgeReport, scope purgeScope) (err error) {
+	report.Uploads = findUploads(t, func(repository string) bool { return repository == request.Repository })
 	if volume := local.ReplacedVolume(t.settings); volume != nil {
 		report.DistributionFiles, err = volume.FilesOf(report.ownContent(request.Digest))
 		if err != nil {
 			return err
 		}
 	}
-	var places []string
-	for _, r := range report.Remaining {
-		name := images.Name(r.Repository, "", r.Digest)
-		fmt.Fprintf(t.text(), "%s stays readable: %s\n", name, r.Reason)
-		places = append(places, name)
-	}
-	for _, file := range report.DistributionFiles {
-		fmt.Fprintf(t.text(), "%s stays readable: it is a file of Distribution, which the registry never changes\n", file)
-		places = append(places, file)
-	}
+	places := printRemaining(t, report.Remaining, report.DistributionFiles)
 	switch {
 	case len(places) > 0:
 		return staysReadable("in " + firstOf(places) + "; purge it there, or delete the tag or file that is named as the cause, and repeat the command")
@@ -315,6 +334,35 @@ func findLeftovers(t *bucketTool, request gc.Purge, report *PurgeReport, scope p
 			"; purge those images too, or add --keep-shared if these layers hold nothing that must go")
 	}
 	return nil
+}
+
+// findUploads prints and returns the unfinished uploads of some repositories.
+func findUploads(t *bucketTool, isSelected func(repository string) bool) []gc.UnfinishedUpload {
+	uploads, err := gc.New(t.store, gc.Options{}).UnfinishedUploads(t.cmd.Context())
+	if err != nil {
+		cli.PrintWarning(t.cmd, "cannot list the unfinished uploads, which may hold a copy of a layer: "+err.Error())
+	}
+	uploads = slices.DeleteFunc(uploads, func(u gc.UnfinishedUpload) bool { return !isSelected(u.Repository) })
+	for _, u := range uploads {
+		fmt.Fprintf(t.text(), "the unfinished upload %s (%s) may hold a copy of a layer until %s; once it has been idle for 15 minutes, this removes it: %s\n",
+			u.ID, cli.Size(u.Bytes), u.Expires.Format(time.RFC3339), target.SuggestLocal(t.cmd, "garbage-collect", "--now"))
+	}
+	return uploads
+}
+
+// printRemaining prints what stays readable in the registry and in Distribution's files, and
+// returns these places.
+func printRemaining(t *bucketTool, remaining []gc.Remaining, files []string) (places []string) {
+	for _, r := range remaining {
+		name := images.Name(r.Repository, "", r.Digest)
+		fmt.Fprintf(t.text(), "%s stays readable: %s\n", name, r.Reason)
+		places = append(places, name)
+	}
+	for _, file := range files {
+		fmt.Fprintf(t.text(), "%s stays readable: it is a file of Distribution, which the registry never changes\n", file)
+		places = append(places, file)
+	}
+	return places
 }
 
 // ownContent returns the purged manifests, and the purged blobs that no other image shares.

@@ -124,6 +124,9 @@ func (t *registry) add(cmd *cobra.Command, plan *blockadmin.Plan, request blocka
 		undo = append(undo, "--built-on")
 	}
 	fmt.Fprintln(text, "to lift the block:", t.Suggest("block rm", undo...))
+	if len(done.Layers) > 0 {
+		fmt.Fprintln(text, "to erase the layers and their images, preview this on the server: elliptics-registry purge --blocked", done.Digest)
+	}
 	return errors.Join(t.writeJSON(cmd, done), problemsOf(done))
 }
 

@@ -33,6 +33,8 @@ var flagConditions = []unusedFlags{
 	{Command: "import", Flags: []string{"jobs", "overwrite", "rate", "tokens", "verify"}, withoutArgs: true},
 	{Command: "mirror check", Flags: []string{"containerd-config"}, With: "hosts-dir"},
 	{Command: "node", Flags: []string{"allow-remote"}, Without: "listen"},
+	{Command: "purge", Flags: []string{"built-on", "include-running"}, Without: "blocked"},
+	{Command: "purge", Flags: []string{"keep-shared"}, With: "blocked"},
 	{Command: "rm", Flags: []string{"digest-tagged"}, Without: "untagged"},
 	{Command: "elliptics backends", Flags: []string{"checker", "id", "namespace"}},
 	{Command: "elliptics iterate", Flags: []string{"checker", "id", "namespace"}},

@@ -60,4 +60,5 @@ const (
 	attrExpired    = "expired"  // on a deleted manifest: a retention rule deleted it
 	AttrVersion    = "version"  // on a deleted manifest: the timestamp of the deleted version
 	AttrParts      = "parts"    // on a purged manifest's tombstone: its blobs and children, in JSON
+	AttrReleased   = "released" // on a purged index's tombstone: its remaining platforms are not orphans
 )

@@ -159,6 +159,7 @@ func (l *List) addFingerprints(e *Entry) {
 		if hashes, err := hex.DecodeString(digits); err == nil && len(hashes) == 2*size {
 			layers := shortHash(hashes[:size])
 			l.bases[layers] = append(l.bases[layers], base{shortHash(hashes[size:]), e})
+			l.variants[part] = true
 		}
 	}
 }
@@ -186,4 +187,28 @@ func (l *List) matching(f *Fingerprints) []*Entry {
 		}
 	}
 	return entries
+}
+
+// Relation says how an image derives from another one.
+type Relation int
+
+// These are the relations.
+const (
+	Unrelated  Relation = iota
+	Copy                // was built in the same way, or is an artifact with the same content
+	Variant             // differs only in its settings, so it may be the original; no entry covers it
+	Descendant          // extends the image
+)
+
+// RelationOf returns the closest relation of a manifest to the images whose fingerprints l has.
+func (l *List) RelationOf(doc *db.Document, b *Build) Relation {
+	switch {
+	case l.copies[b.CopyFingerprint()] != nil, l.copies[ArtifactFingerprint(doc)] != nil:
+		return Copy
+	case l.variants[b.BaseFingerprint()]:
+		return Variant
+	case len(l.matching(b.Fingerprints())) > 0:
+		return Descendant
+	}
+	return Unrelated
 }

@@ -20,6 +20,7 @@ type List struct {
 	cacheRepositories map[string]bool            // those that an entry of the kind Cache names
 	copies            map[digest.Digest][]*Entry // by fingerprint
 	bases             map[shortHash][]base       // by the hash of their layers
+	variants          map[digest.Digest]bool     // the same fingerprints, as parts
 	layers            map[digest.Digest][]*Entry // by blocked blob
 	diffIDs           map[shortHash][]*Entry
 
@@ -36,7 +37,7 @@ func New(entries ...Entry) *List {
 	l := &List{
 		entries: slices.Clone(entries), byName: make(map[string]*Entry), byDigest: make(map[digest.Digest][]*Entry), algorithms: make(map[digest.Algorithm]bool),
 		cacheRepositories: make(map[string]bool), copies: make(map[digest.Digest][]*Entry), bases: make(map[shortHash][]base),
-		layers: make(map[digest.Digest][]*Entry), diffIDs: make(map[shortHash][]*Entry),
+		variants: make(map[digest.Digest]bool), layers: make(map[digest.Digest][]*Entry), diffIDs: make(map[shortHash][]*Entry),
 	}
 	l.unlisted.Capacity = maxUnlisted
 	for i := range l.entries {

@@ -102,11 +102,8 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 	if err := c.records.VerifyBalanced(ctx); err != nil {
 		return done, fmt.Errorf("purge: %w", err)
 	}
-	p := &imagePurge{
-		purge:  &purge{collection: c.newCollection(purging), repository: request.Repository},
-		erased: request.Erased, purged: make(map[digest.Digest]bool), ignoredTags: make(map[string]bool),
-	}
-	p.gate = c.images.Gate(permit.Actor{Way: permit.Purge, Name: request.By})
+	p := c.newImagePurge(request.Repository, c.images.Gate(permit.Actor{Way: permit.Purge, Name: request.By}))
+	p.erased = request.Erased
 	err = p.manifestOrBlob(ctx, request.Digest)
 	if err == nil || errors.Is(err, ErrPushInProgress) {
 		err = errors.Join(err, p.findLinks(ctx))
@@ -120,6 +117,7 @@ type purge struct {
 	*collection
 	repository string
 	mirroredAt func(blob digest.Digest) format.Timestamp // only for an eviction
+	block      *blockScope                               // only for PurgeBlock
 	result     Purged
 }
 
@@ -151,6 +149,9 @@ func (p *purge) manifest(ctx context.Context, d digest.Digest, deleteIt manifest
 				return err
 			}
 		}
+		if p.block != nil {
+			p.block.narrow(d, doc, parts)
+		}
 		return p.eraseManifest(ctx, d, rec, parts, deleteIt)
 	})
 	if err != nil {
@@ -158,6 +159,9 @@ func (p *purge) manifest(ctx context.Context, d digest.Digest, deleteIt manifest
 	}
 	if parts == nil {
 		return nil, nil
+	}
+	if p.block != nil {
+		p.block.onErasure(d, parts)
 	}
 	_, err = p.scheduleReferrers(ctx, p.repository, d)
 	return parts, err
@@ -204,7 +208,11 @@ func (p *purge) eraseManifest(ctx context.Context, d digest.Digest, rec *format.
 			return err
 		}
 	}
-	gone.SetAttrs(map[string][]byte{db.AttrParts: parts.encode()})
+	attrs := map[string][]byte{db.AttrParts: parts.encode()}
+	if len(parts.Spared) > 0 && !db.Restorable(rec) {
+		attrs[db.AttrReleased] = []byte{1}
+	}
+	gone.SetAttrs(attrs)
 	return p.erase(ctx, deleted, gone)
 }
 

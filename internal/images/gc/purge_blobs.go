@@ -47,8 +47,12 @@ func (p *purge) blob(ctx context.Context, d digest.Digest) (keeper string, err e
 		return "", err
 	}
 	if p.mode == purgingImage { // An undelete also needs a link that is already a tombstone.
-		if u, err := p.findUses(ctx, objectOf(link)); err != nil || u.isKeeperDeleted {
-			return u.keeper, err
+		u, err := p.findUses(ctx, objectOf(link))
+		if err != nil {
+			return "", err
+		}
+		if u.isKeeperDeleted {
+			return u.keeper, nil
 		}
 	}
 	keeper, err = p.unlink(ctx, link)

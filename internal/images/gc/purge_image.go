@@ -21,6 +21,10 @@ type Parts struct {
 	DiffIDs map[digest.Digest]digest.Digest `json:"diff_ids,omitempty"`
 	// Fingerprints identify the copies and descendants, as the parts of a block do.
 	Fingerprints []digest.Digest `json:"fingerprints,omitempty"`
+	// Block names the block that covered the manifest, if PurgeBlock has erased it.
+	Block digest.Digest `json:"block,omitempty"`
+	// Spared lists the entries of an index that PurgeBlock has left out of Children.
+	Spared []digest.Digest `json:"spared,omitempty"`
 }
 
 // identify adds what finds the image's copies once its configuration is gone.
@@ -67,6 +71,15 @@ type imagePurge struct {
 	ignoredTags map[string]bool // the attached tags of the purged manifests
 	found       []dependent     // in the order of their discovery
 	layers      []digest.Digest // the blobs of the purged manifests
+}
+
+func (c *Collector) newImagePurge(repository string, gate *images.Gate) *imagePurge {
+	p := &imagePurge{
+		purge:  &purge{collection: c.newCollection(purging), repository: repository},
+		purged: make(map[digest.Digest]bool), ignoredTags: make(map[string]bool),
+	}
+	p.gate = gate
+	return p
 }
 
 // A dependent is a platform or an attachment of a purged manifest.
@@ -137,6 +150,11 @@ func (p *imagePurge) image(ctx context.Context, d digest.Digest, parts *Parts) e
 	if err := p.add(ctx, d, parts); err != nil {
 		return err
 	}
+	return p.finish(ctx)
+}
+
+// finish purges the dependents that add has noted, and then the blobs.
+func (p *imagePurge) finish(ctx context.Context) error {
 	// One dependent can keep another, as a platform keeps its attestation.
 	for before := 0; before < len(p.purged); {
 		before = len(p.purged)
@@ -224,8 +242,12 @@ func (p *imagePurge) purgeDependent(ctx context.Context, m dependent) (kept stri
 			return p.explainHolder(m, rec, holder), nil
 		}
 		if m.isPlatform {
-			if kept, err := p.keptByDeletedIndex(ctx, m.digest); kept != "" || err != nil {
-				return kept, err
+			kept, err := p.keptByDeletedIndex(ctx, m.digest)
+			if err != nil {
+				return "", err
+			}
+			if kept != "" {
+				return kept, nil
 			}
 		}
 		parts, err = p.manifest(ctx, m.digest, p.deleteDependent)

@@ -21,24 +21,25 @@ type Way int
 
 // These are the ways.
 const (
-	Client      Way = iota // a PUT or DELETE of the OCI API, and "copy"
-	Remove                 // "rm" and "repository rm", and their pages and JSON operations
-	Cleanup                // "rm --untagged"
-	Purge                  // "purge"
-	Undelete               // "undelete", and "mirror unblock"
-	Import                 // "import" from a URL, and "import-v1"
-	FileImport             // "import" from files or from a bucket
-	Volume                 // the import of Distribution's volume
-	Conversion             // the conversion of the storage driver's layout
-	Restore                // "restore", a recovery, and "repair"
-	Follower               // the replication from another registry
-	Cache                  // the cache, when upstream sets, moves, or deletes a tag
-	Refusal                // the cache, when upstream refuses an image
-	Eviction               // the cache, when it makes room
-	MirrorBlock            // "mirror block"
-	Retention              // a retention rule
-	Collection             // garbage collection, when it deletes an orphan
-	Completion             // whoever finishes or undoes a change that has begun
+	Client       Way = iota // a PUT or DELETE of the OCI API, and "copy"
+	Remove                  // "rm" and "repository rm", and their pages and JSON operations
+	Cleanup                 // "rm --untagged"
+	Purge                   // "purge" of one image or blob
+	PurgeBlocked            // "purge --blocked"
+	Undelete                // "undelete", and "mirror unblock"
+	Import                  // "import" from a URL, and "import-v1"
+	FileImport              // "import" from files or from a bucket
+	Volume                  // the import of Distribution's volume
+	Conversion              // the conversion of the storage driver's layout
+	Restore                 // "restore", a recovery, and "repair"
+	Follower                // the replication from another registry
+	Cache                   // the cache, when upstream sets, moves, or deletes a tag
+	Refusal                 // the cache, when upstream refuses an image
+	Eviction                // the cache, when it makes room
+	MirrorBlock             // "mirror block"
+	Retention               // a retention rule
+	Collection              // garbage collection, when it deletes an orphan
+	Completion              // whoever finishes or undoes a change that has begun
 
 	NumWays
 )

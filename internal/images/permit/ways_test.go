@@ -65,6 +65,10 @@ var ways = [permit.NumWays]way{
 	permit.Purge: {name: "purge", remove: removing(func(t *trial, _ bool) {
 		_, _ = purge.Run(t.T.Context(), t.Store, gc.Purge{Repository: repository, Digest: t.image.Digest, By: images.ByPurge}, purge.Options{})
 	})},
+	permit.PurgeBlocked: {name: "purge of a block", remove: removing(func(t *trial, consent bool) {
+		request := gc.BlockPurge{Block: t.image.Digest, Manifests: []db.Object{{Repository: repository, Digest: t.image.Digest}}, IncludeRunning: consent}
+		_, _ = gc.New(t.Store, gc.Options{}).PurgeBlock(t.T.Context(), request)
+	})},
 	permit.Undelete:   {name: "undelete", store: undelete},
 	permit.Import:     {name: "import", store: replacing(importFromURL)},
 	permit.FileImport: {name: "import of files", store: replacing(importFiles)},
