@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running/runlist"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -47,66 +48,111 @@ type Missing struct {
 // both a deleted tag and the digest to which that tag last pointed, FindMissing returns only the
 // tag, because restoring the tag also restores the manifest.
 func (l *List) FindMissing(ctx context.Context, list []Image) (missing []Missing, err error) {
-	results, manifests := make([]*Missing, len(list)), make([]digest.Digest, len(list))
-	err = runlist.Concurrently(ctx, len(list), func(ctx context.Context, i int) (err error) {
-		results[i], manifests[i], err = l.checkImage(ctx, list[i])
-		return err
-	})
+	lookups, err := l.lookUp(ctx, list)
 	if err != nil {
 		return nil, err
 	}
 	covered := make(map[string]bool)
-	for i, image := range list {
-		if results[i] == nil {
+	for _, found := range lookups {
+		if found.err != nil {
+			return nil, found.err
+		}
+		if found.isPresent {
 			continue
 		}
-		missing = append(missing, *results[i])
-		if !runlist.IsDigest(image.Reference) {
-			covered[Image{image.Repository, string(manifests[i])}.String()] = true
+		missing = append(missing, l.describe(found))
+		if found.tag != nil {
+			covered[Image{found.Repository, string(found.manifest)}.String()] = true
 		}
 	}
 	return slices.DeleteFunc(missing, func(m Missing) bool { return covered[m.Image] }), nil
 }
 
-// checkImage returns nil if the image exists in the registry. For a missing image, it returns a
-// description and the digest of the image's manifest. The digest of a missing tag is the one to
-// which the tag last pointed, or "" if none is known.
-func (l *List) checkImage(ctx context.Context, image Image) (*Missing, digest.Digest, error) {
-	d := l.images.DB()
-	m := &Missing{Image: image.String(), Existed: l.hasExisted(image)}
-	manifest := digest.Digest(image.Reference)
-	if !runlist.IsDigest(image.Reference) {
-		t, err := d.ReadTag(ctx, image.Repository, image.Reference)
-		if err != nil {
-			return nil, "", err
+// lookup is the state of an image in the registry.
+type lookup struct {
+	Image
+	isPresent bool
+	err       error // why the image's tag cannot be parsed
+	// The remaining fields describe a missing image.
+	tag         *db.Tag        // nil for a digest
+	manifest    digest.Digest  // for a tag, the digest to which it last pointed, or ""
+	record      *format.Record // only the manifest's state and time; nil if it has no record
+	wasAccepted bool           // the manifest's record is not that of a refused push
+}
+
+// lookUp reads the tags of the images in batches, and then the manifests that still matter.
+func (l *List) lookUp(ctx context.Context, list []Image) ([]lookup, error) {
+	lookups := make([]lookup, len(list))
+	var pending []*lookup
+	var keys []string
+	for i, image := range list {
+		tag, d := image.Split()
+		lookups[i] = lookup{Image: image, manifest: d}
+		if d == "" {
+			pending = append(pending, &lookups[i])
+			keys = append(keys, db.TagKey(image.Repository, tag))
 		}
-		if t.Digest != "" {
-			return nil, "", nil
-		}
-		manifest = runlist.LastDigest(t)
-		if manifest == "" {
-			return m, "", nil
-		}
-		m.Digest = manifest
-		m.Deleted = t.Set
-		m.Existed = true
 	}
-	rec, err := d.Records().Read(ctx, db.ManifestKey(image.Repository, manifest))
+	records := l.images.Records()
+	err := records.EachRecord(ctx, keys, func(i int, rec *format.Record) error {
+		pending[i].setTag(rec)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	pending, keys = nil, nil
+	for i := range lookups {
+		if found := &lookups[i]; found.manifest != "" {
+			pending = append(pending, found)
+			keys = append(keys, db.ManifestKey(found.Repository, found.manifest))
+		}
+	}
+	return lookups, records.EachRecord(ctx, keys, func(i int, rec *format.Record) error {
+		pending[i].setManifest(rec)
+		return nil
+	})
+}
+
+func (found *lookup) setTag(rec *format.Record) {
+	t, err := db.ParseTag(found.Repository, found.Reference, rec)
 	switch {
 	case err != nil:
-		return nil, "", err
-	case db.Visible(rec) && runlist.IsDigest(image.Reference):
-		return nil, "", nil
+		found.err = err
+	case t.Digest != "":
+		found.isPresent = true
+	default:
+		found.tag = t
+		found.manifest = runlist.LastDigest(t)
+	}
+}
+
+func (found *lookup) setManifest(rec *format.Record) {
+	found.isPresent = found.tag == nil && db.Visible(rec)
+	if rec != nil && !found.isPresent {
+		found.record = &format.Record{State: rec.State, Mtime: rec.Mtime}
+		found.wasAccepted = rec.Attrs[db.AttrRefused] == nil
+	}
+}
+
+// describe describes an image that is not present.
+func (l *List) describe(found lookup) Missing {
+	m := Missing{Image: found.String(), Existed: found.wasAccepted || l.hasExisted(found.Image)}
+	if found.tag != nil && found.manifest != "" {
+		m.Digest = found.manifest
+		m.Deleted = found.tag.Set
+		m.Existed = true
+	}
+	rec := found.record
+	switch {
 	case db.Restorable(rec):
 		m.Deleted, m.Until = rec.Mtime.Time(), l.protectedUntil()
 	case db.Visible(rec): // Only the tag was deleted.
 		m.Until = l.protectedUntil()
 	}
-	if rec != nil && rec.Attrs[db.AttrRefused] == nil {
-		m.Existed = true
-	}
 	m.Deleted, m.Until = m.Deleted.UTC().Truncate(time.Second), m.Until.UTC().Truncate(time.Second)
-	return m, manifest, nil
+	return m
 }
 
 // HasDigest reports whether an image is named by a digest that its repository has. A manifest that

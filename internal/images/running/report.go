@@ -149,10 +149,7 @@ func Replace(ctx context.Context, s *images.Store, r Report) error {
 	if err := l.checkRoom(string(header.Value), growth); err != nil {
 		return err
 	}
-	additions, err := l.additions(ctx, r.Environment, slices.Collect(maps.Keys(reported)), now)
-	if err != nil {
-		return err
-	}
+	additions := l.additions(ctx, r.Environment, slices.Collect(maps.Keys(reported)), now)
 	// Write the header entry last, because it holds the time of the environment's last report. A
 	// report that fails halfway then leaves that time unchanged, so an environment whose reports
 	// keep failing shows up as stale.
@@ -167,26 +164,32 @@ func newHeader(environment, reporter string, reported format.Timestamp) format.L
 }
 
 // additions returns the entries that must be written so that an environment lists the given images.
-func (l *List) additions(ctx context.Context, environment string, reported []Image, now format.Timestamp) ([]format.ListEntry, error) {
-	entries := make([]format.ListEntry, len(reported))
-	err := runlist.Concurrently(ctx, len(reported), func(ctx context.Context, i int) error {
-		image := reported[i]
-		e := runlist.Entry{Repository: image.Repository, Reference: image.Reference, Environment: environment}
+func (l *List) additions(ctx context.Context, environment string, reported []Image, now format.Timestamp) (entries []format.ListEntry) {
+	isListed := make(map[Image]bool)
+	var unmarked []Image
+	for _, image := range reported {
+		e := runlist.Entry{Repository: image.Repository, Reference: image.Reference, Environment: environment, Existed: true}
 		previous, _ := l.list.Get(e.Name())
-		isListed := l.list.Has(e.Name()) && runlist.State(previous.Size) == runlist.Listed
-		wasMarked := string(previous.Value) == runlist.ExistedMark
-		e.Existed = wasMarked
-		if !wasMarked {
-			// An unreadable image must not fail the report. The next report looks it up again.
-			missing, _, err := l.checkImage(ctx, image)
-			e.Existed = err == nil && (missing == nil || missing.Existed)
+		isListed[image] = l.list.Has(e.Name()) && runlist.State(previous.Size) == runlist.Listed
+		switch {
+		case string(previous.Value) != runlist.ExistedMark:
+			unmarked = append(unmarked, image)
+		case !isListed[image]:
+			entries = append(entries, e.In(runlist.Listed, now))
 		}
-		if !isListed || e.Existed != wasMarked {
-			entries[i] = e.In(runlist.Listed, now)
+	}
+	// An unreadable image must not fail the report. The next report looks it up again.
+	lookups, err := l.lookUp(ctx, unmarked)
+	for i, image := range unmarked {
+		e := runlist.Entry{Repository: image.Repository, Reference: image.Reference, Environment: environment}
+		if err == nil && lookups[i].err == nil {
+			e.Existed = lookups[i].isPresent || l.describe(lookups[i]).Existed
 		}
-		return nil
-	})
-	return slices.DeleteFunc(entries, func(e format.ListEntry) bool { return e.Name == "" }), err
+		if !isListed[image] || e.Existed {
+			entries = append(entries, e.In(runlist.Listed, now))
+		}
+	}
+	return entries
 }
 
 // checkRoom fails with ErrFull unless a reporter may add the given number of entries. Without

@@ -26,7 +26,7 @@ func Resolve(ctx context.Context, stored *db.DB, list *store.List, repository st
 	}
 	references := slices.Collect(maps.Keys(byReference))
 	manifests := make([][]digest.Digest, len(references))
-	err := Concurrently(ctx, len(references), func(ctx context.Context, i int) (err error) {
+	err := concurrently(ctx, len(references), func(ctx context.Context, i int) (err error) {
 		manifests[i], err = r.manifestsOf(ctx, references[i])
 		return err
 	})
@@ -49,8 +49,8 @@ func Resolve(ctx context.Context, stored *db.DB, list *store.List, repository st
 // maxConcurrentReads limits how many images are looked up at the same time.
 const maxConcurrentReads = 16
 
-// Concurrently calls f with each number below n, and returns the first error.
-func Concurrently(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
+// concurrently calls f with each number below n, and returns the first error.
+func concurrently(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentReads)
 	for i := range n {
