@@ -24,6 +24,8 @@ type Forecast struct {
 	starts  time.Time // no deletion is earlier
 	// DueBytes is the size of the deletions that Run has omitted because they are due now.
 	DueBytes int64
+	// OmitsSizes leaves all sizes 0, which saves reading every manifest and layer record.
+	OmitsSizes bool
 }
 
 // fate is what a forecast adds to an Expired.
@@ -107,9 +109,11 @@ func (f *Forecast) Run(ctx context.Context, repositories []string, previewed []E
 		deletions := r.deferred
 		r.deferred = nil // Only one repository's deletions stay in memory.
 		slices.SortStableFunc(deletions, func(a, b Expired) int { return a.NotBefore.Compare(b.NotBefore) })
-		sizes, err := r.measureDeletions(ctx, deletions)
-		if err != nil {
-			return err
+		sizes := make([]int64, len(deletions))
+		if !f.OmitsSizes {
+			if err := r.measureDeletions(ctx, deletions, sizes); err != nil {
+				return err
+			}
 		}
 		overlaps := r.hasOverlappingRules()
 		for i, e := range deletions {
@@ -156,16 +160,10 @@ func (r *retainer) hasOverlappingRules() bool {
 }
 
 // foreseeTag defers the deletion of a tag until its periods have ended, and at least until due.
-func (r *retainer) foreseeTag(ctx context.Context, e policy.Expired, deletion Expired, due time.Time) error {
+// pulled is a result of retainer.lastUse if the tag is imported, or expires for lack of use.
+func (r *retainer) foreseeTag(ctx context.Context, e policy.Expired, deletion Expired, due, pulled time.Time) error {
 	c := r.tags[e.Name]
 	due = latest(due, e.KeptUntil)
-	if !deletion.isUnused && !c.isImported {
-		return r.deferUntil(ctx, due, deletion)
-	}
-	pulled, err := r.lastUse(ctx, c.Digest)
-	if err != nil {
-		return err
-	}
 	deletion.fate = fate{hasBudget: len(e.OverBudget) > 0, isUnusedImport: c.isImported && isUnusedSince(c.Arrived(), c.pushed, pulled)}
 	if e.Pulled > 0 {
 		due = latest(due, c.usedAt(pulled, r.promoted).Add(e.Pulled))
@@ -194,21 +192,20 @@ func fateOfUntagged(m *db.Manifest, rec *format.Record, pulled time.Time, hasBud
 	return fate{hasBudget: hasBudget, isUnusedImport: hasArrived && isUnusedSince(written, written, pulled)}
 }
 
-// measureDeletions returns the bytes that the repository no longer needs after each deletion, if
-// they happen in the given order. Shared content thus counts for the last deletion that uses it.
-// All sizes are 0 if the repository is damaged.
-func (r *retainer) measureDeletions(ctx context.Context, deletions []Expired) ([]int64, error) {
-	sizes := make([]int64, len(deletions))
+// measureDeletions fills sizes with the bytes that the repository no longer needs after each
+// deletion, if they happen in the given order. Shared content thus counts for the last deletion
+// that uses it. It leaves the sizes unchanged if the repository is damaged.
+func (r *retainer) measureDeletions(ctx context.Context, deletions []Expired, sizes []int64) error {
 	if len(deletions) == 0 {
-		return sizes, nil
+		return nil
 	}
 	all := &budgetScan{Collector: r.Collector, rule: new(policy.Retention), now: r.now, contents: make(map[db.ShortHash]*content)}
 	scan := all.scanOf(r.repository)
 	for _, step := range []func(context.Context) error{scan.readManifests, scan.readBlobSizes, scan.readTags} {
 		if err := step(ctx); kv.IsUnreadable(err) || images.IsLost(err) || errors.Is(err, errDamaged) {
-			return sizes, nil
+			return nil
 		} else if err != nil {
-			return nil, err
+			return err
 		}
 	}
 	deletedTags, deletedImages := tagsOf(deletions), make(map[digest.Digest]bool)
@@ -228,5 +225,5 @@ func (r *retainer) measureDeletions(ctx context.Context, deletions []Expired) ([
 	for i, e := range slices.Backward(deletions) {
 		sizes[i] = scan.manifest(e.Digest).count()
 	}
-	return sizes, nil
+	return nil
 }

@@ -384,17 +384,18 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 	}
 	for _, e := range selected {
 		c := r.tags[e.Name]
-		if e.Pulled > 0 {
-			pulled, err := r.lastUse(ctx, c.Digest)
-			if err != nil {
-				return nil, err
-			}
-			if r.unusedFor(c.usedAt(pulled, r.promoted)) < e.Pulled {
-				continue
-			}
-		}
 		deletion := Expired{Repository: r.repository, Tag: e.Name, Digest: c.Digest, Rule: e.Rule, Why: e.Why}
 		deletion.isUnused = e.Pulled > 0 || len(e.OverBudget) > 0
+		var pulled time.Time
+		forecastsUse := r.isForecast && (deletion.isUnused || c.isImported)
+		if e.Pulled > 0 || forecastsUse {
+			if pulled, err = r.lastUse(ctx, c.Digest); err != nil {
+				return nil, err
+			}
+		}
+		if e.Pulled > 0 && r.unusedFor(c.usedAt(pulled, r.promoted)) < e.Pulled {
+			continue
+		}
 		due := r.starts
 		due = latest(due, r.budgetsWaitUntil(c.Digest, func(rule *policy.Retention) bool { return rule.AppliesTo(e.Name) }))
 		// The measurement ignores the arrival of a dated tag, which would displace all others.
@@ -408,7 +409,7 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 		}
 		switch {
 		case r.isForecast:
-			err = r.foreseeTag(ctx, e, deletion, due)
+			err = r.foreseeTag(ctx, e, deletion, due, pulled)
 		case r.now.Before(due):
 			err = r.deferUntil(ctx, due, deletion)
 		default:

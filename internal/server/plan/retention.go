@@ -23,6 +23,7 @@ func (c *comparison) compareRetention(ctx context.Context) error {
 	collector := gc.New(c.Images, gc.Options{})
 	previews := []*gc.Preview{collector.PreviewRetention(c.current.rules), collector.PreviewRetention(c.proposed.rules)}
 	forecasts := []*gc.Forecast{collector.NewForecast(c.current.rules), collector.NewForecast(c.proposed.rules)}
+	forecasts[0].OmitsSizes = true // Only its dates are compared.
 	for batch := range slices.Chunk(filter(c.repositories, c.retentionDiffers), retentionBatch) {
 		var expired [2][]gc.Expired
 		var upcoming [2][]gc.Upcoming
