@@ -22,7 +22,7 @@ const (
 
 var commands = []command{
 	{"compare", "throughput, beside other registries", "cluster old reuse tls" + rivalFlags + tableFlags, withRivals(runComparison)},
-	{"drivers", "Distribution with this project's driver, beside its drivers filesystem and s3", "distribution driver minio servers groups requests reuse" + tableFlags, runDrivers},
+	{"drivers", "Distribution with this project's driver, beside its drivers filesystem and s3", "distribution driver minio servers groups requests distance reuse" + tableFlags, runDrivers},
 	{"regress", "fails if any row is slower than with the -old program", "old limit groups cluster reuse" + tableFlags, runRegression},
 	{"lived-in", "each operation under all rules, as the registry grows", "sizes teams bucket old rounds counts" + rivalFlags, withRivals(runLivedIn)},
 	{"large", "starts, requests, memory, and recovery with very many images", "store images rows fixture cgroup period rounds counts", runLarge},
