@@ -131,6 +131,7 @@ func (s *Server) listen(onBadCertificate func()) error {
 	if s.scheduler, err = bulk.New(); err != nil {
 		return err
 	}
+	s.bursts = newBurstPacer()
 	s.starting = boot.NewProgress(s.settings.Storage.WithDefaults().Groups, s.log)
 	if replacesDistribution {
 		s.starting.PassProbes("/", "/debug/health")
@@ -169,6 +170,9 @@ func (s *Server) connContext(ctx context.Context, conn net.Conn) context.Context
 	var client string // A Unix socket has no address.
 	if tcp, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 		client = tcp.IP.String()
+	}
+	if s.tls == nil {
+		ctx = s.bursts.attach(ctx, client)
 	}
 	return s.scheduler.Attach(cork.Attach(ctx, conn), client)
 }

@@ -70,6 +70,7 @@ func (s *Server) routes() http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if x := observe.ExchangeOf(r); x != nil && x.Repository != "" { // The path is one of the API's.
+			awaitFirstTurn(r)
 			images.ServeHTTP(w, r)
 			return
 		}

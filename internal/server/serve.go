@@ -54,6 +54,7 @@ type Server struct {
 	starting  *boot.Progress  // handles requests until Run is called
 	handler   http.Handler    // handles requests from then on
 	scheduler *bulk.Scheduler // lets small requests go before the transfers and handshakes of s.http
+	bursts    *burstPacer     // used only without TLS
 	failed    chan error      // errors of the HTTP servers, and a late refusal by the marker
 	debug     *debugServer    // serves health, metrics, and profiles; nil without http.debug.addr
 	statusKey string          // the secret for LocalStatusPath; "" without a data directory
