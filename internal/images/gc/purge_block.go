@@ -33,12 +33,12 @@ type BlockPurge struct {
 type PurgedBlock struct {
 	// Obstacles lists the immutable tags and running images. If there are any, nothing was removed.
 	Obstacles []Remaining
-	// Remaining lists the requested manifests and layers, and the attachments, that are still stored.
+	// Remaining lists the requested manifests and layers, and the attachments, that stay.
 	Remaining []Remaining
 	// Spared lists the other platforms and attestations of the erased indexes.
 	Spared []db.Object
-	// Content lists the layers, and all purged manifests with their blobs, including those of earlier
-	// attempts. Other images may keep some of the blobs.
+	// Content lists the layers, and all purged manifests with their blobs, including those of
+	// earlier attempts. Other images may keep some of the blobs.
 	Content []digest.Digest
 	// These fields are like those of Purged.
 	Gone, Evicted  []digest.Digest
