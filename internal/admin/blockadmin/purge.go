@@ -141,11 +141,15 @@ func (p *purgePlanner) spareUncertain(ctx context.Context, entries []denylist.En
 	all := p.Images.Store.Judge(denylist.New(entries...))
 	for _, image := range p.plan.Images {
 		place := denylist.Place{Repository: image.Repository}
-		asCopy, ownErr := own.OfDigest(ctx, place, image.Digest)
+		asCopy, err := own.OfDigest(ctx, place, image.Digest)
+		if err != nil {
+			return err
+		}
 		asAny, err := all.OfDigest(ctx, place, image.Digest)
+		if err != nil {
+			return err
+		}
 		switch {
-		case ownErr != nil, err != nil:
-			return cmp.Or(ownErr, err)
 		case asAny == nil && image.IsIndex:
 			p.kept[objectOf(image)] = "this index also has an unblocked platform; purge it by its digest, or block it"
 		case asCopy != nil, len(entries) == 1:

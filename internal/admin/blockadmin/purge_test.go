@@ -104,9 +104,6 @@ func (h *history) publish(repository string, m registrytest.Manifest, isCovered,
 			index = registrytest.Index(index)
 		}
 		top = h.put(repository, index, mustGo, tags...)
-		if isMixed && mustGo { // The other platform of a deleted index would be garbage.
-			return
-		}
 	default:
 		top = h.put(repository, m, isCovered, tags...)
 	}
@@ -250,7 +247,9 @@ func TestModelOfPurgedBlocks(t *testing.T) {
 		require.Empty(t, done.Registry.Remaining)
 		require.Equal(t, h.kept > 0, len(plan.Kept) > 0)
 		h.requireTruth()
-		require.Empty(t, h.Fsck(false))
+		for _, f := range h.Fsck(false) { // In rare cases, a kill leaves a name in the catalog.
+			require.Equal(t, "empty repository", f.Problem, f)
+		}
 	})
 }
 

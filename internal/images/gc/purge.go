@@ -209,7 +209,7 @@ func (p *purge) eraseManifest(ctx context.Context, d digest.Digest, rec *format.
 		}
 	}
 	attrs := map[string][]byte{db.AttrParts: parts.encode()}
-	if len(parts.Spared) > 0 && !db.Restorable(rec) {
+	if len(parts.Spared) > 0 { // even for a deleted index, which an interrupted purge also leaves
 		attrs[db.AttrReleased] = []byte{1}
 	}
 	gone.SetAttrs(attrs)

@@ -48,8 +48,8 @@ type PurgedBlock struct {
 
 // PurgeBlock is like Purge for many manifests. It first checks that the gate permits the removal of
 // all. Unlike Purge, it leaves the platforms of an index alone, unless they are requested too.
-// Those of a live index become untagged images. The tombstones name the block, so a repetition
-// also removes the attachments and blobs that an interruption has left.
+// The others stay as untagged images. The tombstones name the block, so a repetition also removes
+// the attachments and blobs that an interruption has left.
 func (c *Collector) PurgeBlock(ctx context.Context, request BlockPurge) (done PurgedBlock, err error) {
 	if request.DryRun {
 		request.DryRun = false
@@ -182,6 +182,10 @@ func (b *blockPurge) run(ctx context.Context) error {
 			return err
 		}
 		delays = errors.Join(delays, err)
+		// An interrupted deletion can leave an empty repository in the catalog.
+		if err := b.db.RemoveIfEmpty(ctx, repository); err != nil && !kv.IsDamage(err) {
+			return err
+		}
 	}
 	if delays != nil {
 		return delays
