@@ -52,7 +52,7 @@ func (s *Status) describeTolerance() string {
 	spare := s.names(func(m *State) bool { return !m.Votes && m.participates() })
 	switch {
 	case s.MayFail < 0:
-		return "The cluster has no quorum, so pushes fail."
+		return "The cluster has no quorum, so pushes fail, and by default so do pulls."
 	case s.MayFail == 1:
 		return "Any one machine can fail without an outage."
 	case s.MayFail > 1:

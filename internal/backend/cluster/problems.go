@@ -114,7 +114,7 @@ func (s *Status) listProblems(starting bool) (list []problem.Problem) {
 	case s.Removed || s.Clone || s.IsSplit():
 		return []problem.Problem{divergedProblem.New("The running machines do not form one cluster.", s.Next.Text)}
 	case !s.Formed || s.MayFail < 0:
-		cause := "The cluster has no quorum, so pushes fail. " + s.describe(func(m *State) bool { return !m.participates() })
+		cause := "The cluster has no quorum, so pushes fail, and by default so do pulls. " + s.describe(func(m *State) bool { return !m.participates() })
 		return []problem.Problem{noQuorumProblem.New(cause, s.Next.Text)}
 	}
 	faults := s.faults()
