@@ -325,7 +325,7 @@ func TestBackupsTreatTeamsAsAccounts(t *testing.T) {
 	clitest.Await(t, "the comparison", func() bool {
 		return older.As("guest").Status("GET", "/v2/teams/shop/app/tags/list") == http.StatusForbidden
 	})
-	older.post(http.StatusOK, "root", "teams/remove-member", `{"team": "shop", "member": "lea"}`)
+	older.post(http.StatusOK, "root", "teams/remove-member", `{"team": "shop", "member": "lea", "keep_tokens": true}`)
 	older.ShutDown()
 	advice := older.Run(cli.StatusProblems, "bucket sync")
 	require.Contains(t, advice, `the demotion of "dev" in the team "shop"`)

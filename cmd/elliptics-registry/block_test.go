@@ -42,7 +42,8 @@ func TestBlock(t *testing.T) {
 	require.Regexp(t, `(?s)environments run .*production.*add --yes`, block(cli.StatusUsage, "root", "add", "prod/app:bad", "--reason", "a worm"))
 	require.NotContains(t, block(0, "root", "list"), "a worm")
 
-	require.Contains(t, block(0, "root", "add", "prod/app:bad", "--reason", "a worm", "--yes", "--built-on"), "blocked "+bad)
+	incomplete := block(cli.StatusProblems, "root", "add", "prod/app:bad", "--reason", "a worm", "--yes", "--built-on")
+	require.Regexp(t, "(?s)blocked "+bad+".*has no diff_ids", incomplete)
 	require.Contains(t, string(s.Must(http.StatusForbidden, "ci", "GET", clitest.ProdApp+"manifests/bad", "", nil)), "a worm")
 	require.Regexp(t, `all copies .* root +a worm`, block(0, "root", "list"))
 	require.NotContains(t, block(0, "ci", "list"), "a worm")
@@ -162,7 +163,7 @@ func TestStatusAndUndeleteReportBlockedImages(t *testing.T) {
 		report("good")
 	})
 
-	c.PostJSON(http.StatusOK, "/ui/commands/repository-rm", `{"repository": "app"}`)
+	c.PostJSON(http.StatusOK, "/ui/commands/repository-rm", `{"repository": "app", "yes": true}`)
 	require.Contains(t, bothOutputs(m.Run(cli.StatusProblems, "undelete", "app")), "skipped 1 blocked manifest")
 	awaitPullStatus(t, m, "good", http.StatusOK)
 }

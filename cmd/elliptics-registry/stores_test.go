@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -250,7 +251,13 @@ func testEarlierVolume(t *testing.T, commit string) {
 	require.Eventually(t, func() bool {
 		return storeClient(t, address).Do(http.MethodGet, "/readyz", nil).StatusCode == http.StatusOK
 	}, clitest.StoreTimeout, 50*time.Millisecond)
-	requirePages(t, address, want.Pages)
+	// The recorded pages showed the time of the import as "pushed", which is now the tag's "set".
+	for _, page := range want.Pages {
+		listing := storeClient(t, address).Do(http.MethodGet, "/ui/commands/ls?within="+path.Base(page.Path), nil).Content
+		tags := registrytest.Decode[struct{ Tags []struct{ Set string } }](t, string(listing)).Tags
+		require.Len(t, tags, 1, "%s", listing)
+		require.Equal(t, page.Fields["pushed"], tags[0].Set, page.Path)
+	}
 	requireAnswers(t, address, want.Answers)
 	requireMissing(t, address, want.Deleted)
 }

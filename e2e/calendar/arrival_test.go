@@ -376,6 +376,7 @@ var otherWays = map[string]way{
 		r := withRules(startSite(t, accessRules))
 		volume := &compat.Volume{Root: o.volume(), Data: t.TempDir()}
 		target := compat.Target{Images: r.store, Free: func() int64 { return math.MaxInt64 }, Progress: func(string) {}, Log: slog.New(slog.DiscardHandler)}
+		target.Audit = func(string, string, digest.Digest) {}
 		require.NoError(t, volume.ImportAtStart(t.Context(), target))
 		return r
 	}},

@@ -180,6 +180,7 @@ func importVolume(t *trial, m registrytest.Manifest, tag string) {
 	writeVolume(t, m, tag)
 	volume := &compat.Volume{Root: t.dir, Data: filepath.Join(t.dir, "data")}
 	target := compat.Target{Images: t.Store, Free: func() int64 { return math.MaxInt64 }, Progress: func(string) {}, Log: slog.New(slog.DiscardHandler)}
+	target.Audit = func(string, string, digest.Digest) {}
 	require.NoError(t.T, volume.ImportAtStart(t.T.Context(), target))
 }
 
