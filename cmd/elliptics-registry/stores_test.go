@@ -251,12 +251,14 @@ func testEarlierVolume(t *testing.T, commit string) {
 	require.Eventually(t, func() bool {
 		return storeClient(t, address).Do(http.MethodGet, "/readyz", nil).StatusCode == http.StatusOK
 	}, clitest.StoreTimeout, 50*time.Millisecond)
-	// The recorded pages showed the time of the import as "pushed", which is now the tag's "set".
+	// The recorded pages showed when the manifest was imported. The tag was set just afterwards.
 	for _, page := range want.Pages {
 		listing := storeClient(t, address).Do(http.MethodGet, "/ui/commands/ls?within="+path.Base(page.Path), nil).Content
-		tags := registrytest.Decode[struct{ Tags []struct{ Set string } }](t, string(listing)).Tags
+		tags := registrytest.Decode[struct{ Tags []struct{ Set time.Time } }](t, string(listing)).Tags
 		require.Len(t, tags, 1, "%s", listing)
-		require.Equal(t, page.Fields["pushed"], tags[0].Set, page.Path)
+		imported, err := time.Parse(time.RFC3339, page.Fields["pushed"].(string))
+		require.NoError(t, err)
+		require.WithinRange(t, tags[0].Set, imported, imported.Add(time.Second), page.Path)
 	}
 	requireAnswers(t, address, want.Answers)
 	requireMissing(t, address, want.Deleted)

@@ -86,7 +86,7 @@ func TestWebhookSamplesMatchRealEvents(t *testing.T) {
 	page, configs := manualBlocks(t, "reference/webhooks.md", "yaml")
 	_, samples := manualBlocks(t, "reference/webhooks.md", "json")
 	require.Len(t, configs, 6, "the last one configures the teams' webhooks")
-	require.Len(t, samples, 3)
+	require.Len(t, samples, 4, "the last one is a problem, not an event")
 	keel, imageUpdater, flux, chat := configs[1], configs[2], configs[3], configs[4]
 
 	got := deliveries(t, configs[0])

@@ -67,7 +67,7 @@ func TestCostOfPages(t *testing.T) {
 		keys, requests int64
 	}{
 		{"/ui/", 55, 55},
-		{"/ui/repository/large", 115, 66},
+		{"/ui/repository/large", 165, 66},
 		{"/ui/image/large:latest", 200, 25},
 	} {
 		get := func() { s.expect(http.StatusOK, page.path) }

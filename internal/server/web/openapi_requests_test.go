@@ -80,7 +80,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 
 		"/ui/accounts/invite":   {`{"name": "bob", "groups": ["developers"], "reset": true, "team": "shop", "role": "lead", "adopt": true}`},
 		"/ui/accounts/groups":   {`{"name": "bob", "groups": ["developers"]}`},
-		"/ui/accounts/remove":   {`{"name": "bob"}`},
+		"/ui/accounts/remove":   {`{"name": "bob", "keep_tokens": true, "dry_run": true}`},
 		"/ui/accounts/password": {`{"current": "long s3cr3t", "password": "other s3cr3t"}`},
 		"/ui/invitation":        {`{"code": "ABC", "password": "long s3cr3t"}`},
 		"/ui/invitation/name":   {`{"code": "ABC"}`},
@@ -89,7 +89,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/teams/remove":        {`{"team": "shop"}`},
 		"/ui/teams/add":           {`{"team": "shop", "member": "bob", "role": "lead"}`},
 		"/ui/teams/plan":          {`{"file": "teams: {}", "remove_robots": true, "all_teams": true}`},
-		"/ui/teams/remove-member": {`{"team": "shop", "member": "bob"}`},
+		"/ui/teams/remove-member": {`{"team": "shop", "member": "bob", "keep_tokens": true, "dry_run": true}`},
 
 		"/ui/teams/retention/preview": {
 			`{"team": "shop", "name": "a", "remove": false, "repositories": ["a"], "tags": ["*"], "except": ["v*"], "newest": 1, "pushed": "1d", "pulled": "9d"}`,
@@ -152,7 +152,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 				}
 			}
 		}
-		require.ElementsMatch(t, c.handler.router.Routes["POST "+strings.Replace(path, "}", "...}", 1)].Names(), slices.Collect(maps.Keys(fields)), path)
+		assert.ElementsMatch(t, c.handler.router.Routes["POST "+strings.Replace(path, "}", "...}", 1)].Names(), slices.Collect(maps.Keys(fields)), path)
 	}
 }
 
