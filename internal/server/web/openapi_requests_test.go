@@ -88,7 +88,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/teams/create":        {`{"team": "shop", "lead": "bob", "adopt": true}`},
 		"/ui/teams/remove":        {`{"team": "shop"}`},
 		"/ui/teams/add":           {`{"team": "shop", "member": "bob", "role": "lead"}`},
-		"/ui/teams/plan":          {`{"file": "teams: {}", "remove_robots": true, "all_teams": true}`},
+		"/ui/teams/plan":          {`{"file": "teams: {}", "remove_robots": true, "all_teams": true, "keep_tokens": true}`},
 		"/ui/teams/remove-member": {`{"team": "shop", "member": "bob", "keep_tokens": true, "dry_run": true}`},
 
 		"/ui/teams/retention/preview": {
