@@ -37,8 +37,8 @@ func TestRequestsOfASmallPush(t *testing.T) {
 		options              hostOptions
 		roundTrips, requests int
 	}{
-		{"new layers", "second", hostOptions{}, 115, 210},
-		{"old layers with a cache", "first", hostOptions{cache: true}, 50, 112},
+		{"new layers", "second", hostOptions{}, 108, 200},
+		{"old layers with a cache", "first", hostOptions{cache: true}, 47, 106},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := newHostWith(t, c.options)

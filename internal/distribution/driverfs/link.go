@@ -57,11 +57,8 @@ func (fs *FS) linkDirAt(ctx context.Context, p string, ts format.Timestamp) erro
 // record only after chain.verify has succeeded, so that no record is ever unlisted.
 func (fs *FS) appendLinks(ctx context.Context, p string, kind format.Kind, size int64, ts format.Timestamp) (*chain, error) {
 	leaf := format.LogEntry{Type: format.EntryLink, Timestamp: ts, Kind: kind, Size: uint64(size)}
-	levels := fs.levelsOf(p, leaf)
-	if distpath.Parse(p).File {
-		levels = levels[1:] // This directory is usually new, and the name is never a directory's.
-	}
-	if err := onEach(slices.DeleteFunc(levels, level.WasRead), func(l level) error { return l.Refresh(ctx) }); err != nil {
+	unread := slices.DeleteFunc(worthReading(distpath.Parse(p), fs.levelsOf(p, leaf)), level.WasRead)
+	if err := onEach(unread, func(l level) error { return l.Refresh(ctx) }); err != nil {
 		return nil, err
 	}
 	c := &chain{fs: fs, ts: ts, levels: fs.levelsOf(p, leaf)}
@@ -80,6 +77,24 @@ func (fs *FS) appendLinks(ctx context.Context, p string, kind format.Kind, size 
 		const epoch = 1
 		return fs.appendLog(ctx, l.path, ts, format.LogEntry{Type: format.EntryFence, Timestamp: epoch}, format.UpEntry(l.path, epoch), l.entry)
 	})
+}
+
+// worthReading returns the levels whose journals should be known before the appends. They show
+// whether a name has another kind, and whether a directory is already linked. Distribution never
+// changes the kind of a name, so its directories are not read if they are probably new.
+func worthReading(at distpath.Path, levels []level) []level {
+	if at == (distpath.Path{}) {
+		return levels
+	}
+	for i, l := range slices.Backward(levels) {
+		if _, isListed, _ := l.lookup(l.entry.Name); l.WasRead() && !isListed {
+			return levels[i:]
+		}
+	}
+	if at.File {
+		return levels[1:]
+	}
+	return levels
 }
 
 // levelsOf returns the levels of p according to the cached journals. leaf is the entry of p,
