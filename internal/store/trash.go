@@ -53,8 +53,8 @@ func (s *Records) firstWaitingHour() int64 {
 	return format.TrashHour(format.Timestamp(s.opt.Now().UnixNano()) - format.Timestamp(s.opt.TrashGrace))
 }
 
-// TrashBacklog returns how much more trash the next EmptyTrash would cover than the last one has, in
-// whole hours. It exceeds an hour only after an outage, or if the clock is ahead.
+// TrashBacklog returns how much more trash the next EmptyTrash would cover than the last one has,
+// in whole hours. It exceeds an hour only after an outage, or if the clock is ahead.
 func (s *Records) TrashBacklog(ctx context.Context) (time.Duration, error) {
 	cursor, _, err := s.TrashCursor(ctx)
 	return format.StartOfHour(s.firstWaitingHour()).Sub(format.StartOfHour(cursor)), err

@@ -55,8 +55,8 @@ type TagChange struct {
 	// Rank is when an imported tag was pushed to its source, or zero; see Tag.RankOf. Earlier
 	// releases ignore it. They would count periods from it if it replaced one of the other times.
 	Rank time.Time `json:"o,omitzero"`
-	// Converted is when the tag was converted from Distribution's layout, or zero. Both Set and Rank
-	// are then its push there.
+	// Converted is when the tag was converted from Distribution's layout, or zero. Both Set and
+	// Rank are then its push there.
 	Converted time.Time `json:"c,omitzero"`
 	// Unreported is true if the change was hidden from webhooks, as in a follower's first copy.
 	Unreported bool `json:"q,omitempty"`

@@ -39,8 +39,8 @@ type Puller struct {
 type PullQuery struct {
 	// IsIndex has a key for each manifest.
 	IsIndex map[digest.Digest]bool
-	// Tag, unless it is zero, also selects the pulls of that tag, whatever manifest they got. Such a
-	// search is slower.
+	// Tag, unless it is zero, also selects the pulls of that tag, whatever manifest they got. Such
+	// a search is slower.
 	Tag           images.ImageRef
 	Visible       func(repository string) bool
 	Since, Before time.Time
