@@ -107,7 +107,8 @@ func TestStoreOfEarlierDriver(t *testing.T) {
 			a.requireAnswers(t, client)
 			if a.Condemned != "" {
 				upload := client.Expect(http.StatusAccepted, http.MethodPost, "/v2/library/hello/blobs/uploads/", nil).Header.Get("Location")
-				client.Expect(http.StatusCreated, http.MethodPut, upload[strings.Index(upload, "/v2/"):]+"&digest="+a.Condemned.String(), []byte("condemned"))
+				_, target, _ := strings.Cut(upload, "/v2/")
+				client.Expect(http.StatusCreated, http.MethodPut, "/v2/"+target+"&digest="+a.Condemned.String(), []byte("condemned"))
 				manifest := fmt.Sprintf(`{"schemaVersion": 2, "config": {"mediaType": %q, "digest": %q, "size": 9}, "layers": []}`, v1.MediaTypeImageConfig, a.Condemned)
 				client.Expect(http.StatusCreated, http.MethodPut, "/v2/library/hello/manifests/1.0", []byte(manifest), "Content-Type", v1.MediaTypeImageManifest)
 				a.Answers = slices.DeleteFunc(a.Answers, func(want archivedAnswer) bool { return want.Path == "/v2/library/hello/manifests/1.0" })

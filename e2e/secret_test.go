@@ -131,7 +131,8 @@ func TestPurgeOfASecret(t *testing.T) {
 	require.Equal(t, len(l.layers), l.countIn(s3.download(t)))
 
 	page := filetest.Read(t, filepath.Join("../docs", everydayPage))
-	steps := regexp.MustCompile(`(?m)^ +# elliptics-registry (.*)`).FindAllStringSubmatch(page[strings.Index(page, "## Purge a secret"):], -1)
+	_, section, _ := strings.Cut(page, "## Purge a secret")
+	steps := regexp.MustCompile(`(?m)^ +# elliptics-registry (.*)`).FindAllStringSubmatch(section, -1)
 	require.Len(t, steps, 3)
 	blockAndPurge := func(adapt *strings.Replacer, where ...string) {
 		block := regexp.MustCompile(`purge --blocked (\S+)`).FindStringSubmatch(run(steps[0][1], where...))[1]
