@@ -38,7 +38,8 @@ type members struct {
 	names    []string
 }
 
-// startCluster is like start for a cluster of count registries, whose version is 1.0.
+// startCluster is like start for a cluster of count registries, whose version is 1.0. It returns
+// when all of them are ready.
 func (c configFile) startCluster(t *testing.T, count int, prepare ...func(*server.Server)) *members {
 	t.Helper()
 	m := &members{machines: make([]*running, count)}
@@ -52,6 +53,9 @@ func (c configFile) startCluster(t *testing.T, count int, prepare ...func(*serve
 		all.Go(func() { m.machines[i] = run(t, settings, prepare...) })
 	}
 	all.Wait()
+	for _, machine := range m.machines {
+		awaitResponse(t, machine.url+"/readyz", http.StatusOK, "", "the cluster has not formed")
+	}
 	return m
 }
 

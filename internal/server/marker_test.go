@@ -82,9 +82,6 @@ func TestLostLoginsOnAnEmptiedMember(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := configFile{more: loginsOf(t, "alice")}.startCluster(t, 3)
-	requireSoon(t, func() bool {
-		return anonymous(t).Do("GET", c.machines[0].url+"/readyz", nil).StatusCode == http.StatusOK
-	}, "the cluster has not formed")
 	pushImage(t, c.machines[0].url, "alice", "secret/app", "1")
 	requireSoon(t, func() bool {
 		marker, _ := c.machines[0].Storage().Store().Load(t.Context(), "elliptics-registry:logins")
