@@ -41,7 +41,7 @@ check: ## test and lint the packages and pages that have changed on this branch,
 test: ## run the quick tests of all packages, which need only Go
 	GOGC=400 $(GO) test ./... -vet=off
 
-test-long: ## run the long tests and the additional seeds, which "make test" omits
+test-long: ## run the long tests, which "make test" omits, with a sample of their seeds and repetitions
 	GO="$(GO)" tools/test-long.sh
 
 test-all-short: ## run the quick and the long tests with -short, which omits sequential tests and most seeds
@@ -132,6 +132,7 @@ soak-race: ## run all tests of SOAK_PACKAGES with the race detector, and the Ell
 	$(RACE) -timeout 0 ./elliptics -run TestSoak -soak $(SOAK)
 
 soak-models: ## run the models and the simulations with their planted bugs, and with SOAK_PERCENT of many seeds
+	GO="$(GO)" tools/test-long.sh -timeout 2h
 	$(TEST) -timeout 4h ./driver -run Suite -big
 	$(TEST) -timeout 4h ./driver -run 'TestDistributionModel|TestAnswersEqual|PlantedBugs' -seeds=$(call seeds,1000) -planted
 	$(TEST) -timeout 4h ./driver -run TestCollectionModel -seeds=$(call seeds,20000)

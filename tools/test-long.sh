@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs the tests that "go test ./..." omits, skips, or shortens: those in files with the build tag
 # "full", and those that use the package internal/testing/longtest. Arguments are passed to
-# "go test". With --list, it only lists the tests.
+# "go test". With --list, it only lists the tests. It plays a sample of their seeds and
+# repetitions, or all of them with ELLIPTICS_TEST_LONG=1.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -29,4 +30,4 @@ fi
 names=$(cut -d ' ' -f 2 <<<"$tests" | paste -sd '|' -)
 packages=$(cut -d ' ' -f 1 <<<"$tests" | sort -u)
 # shellcheck disable=SC2086 # each package is one argument
-ELLIPTICS_TEST_LONG=1 "${GO:-go}" test -tags full -vet=off -timeout 30m -run "^($names)\$" $packages "$@"
+ELLIPTICS_TEST_LONG=${ELLIPTICS_TEST_LONG:-sample} "${GO:-go}" test -tags full -vet=off -timeout 30m -run "^($names)\$" $packages "$@"

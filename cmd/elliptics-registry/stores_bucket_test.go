@@ -123,6 +123,10 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 		{"1764a646", ".", false}, {"1764a646-cluster", "reg1", true},
 	} {
 		t.Run(c.archive, func(t *testing.T) {
+			// A cluster writes the same bucket as a single server of its version.
+			if commit, isCluster := strings.CutSuffix(c.archive, "-cluster"); isCluster && commit != archivedClusters[len(archivedClusters)-1] {
+				longtest.SkipRepetition(t)
+			}
 			t.Parallel()
 			archive, want := storeOf(t, c.archive)
 			dir := replacementOf(t, filepath.Join(archive, c.registry), c.evict)

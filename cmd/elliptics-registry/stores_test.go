@@ -264,9 +264,15 @@ func testEarlierVolume(t *testing.T, commit string) {
 	requireMissing(t, address, want.Deleted)
 }
 
-// forEachArchivedCluster runs a test on the unpacked directory of each archived cluster.
-func forEachArchivedCluster(t *testing.T, test func(t *testing.T, dir string, want storeContents)) {
-	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d", "ea152088", "b70114d6", "8aadaea9", "d3e2b8b0", "d54f2d3a", "04080636", "1764a646"} {
+// archivedClusters lists the commits that have written a cluster's archive, oldest first.
+var archivedClusters = []string{
+	"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906", "a5db688d",
+	"ea152088", "b70114d6", "8aadaea9", "d3e2b8b0", "d54f2d3a", "04080636", "1764a646",
+}
+
+// forEachArchivedCluster runs a test on the unpacked directory of each commit's cluster.
+func forEachArchivedCluster(t *testing.T, commits []string, test func(t *testing.T, dir string, want storeContents)) {
+	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit+"-cluster")
@@ -280,7 +286,7 @@ func forEachArchivedCluster(t *testing.T, test func(t *testing.T, dir string, wa
 func TestRecoverMemberOfEarlierVersion(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	forEachArchivedCluster(t, testRecoverEarlierMember)
+	forEachArchivedCluster(t, archivedClusters, testRecoverEarlierMember)
 }
 
 func testRecoverEarlierMember(t *testing.T, dir string, want storeContents) {
@@ -294,11 +300,13 @@ func testRecoverEarlierMember(t *testing.T, dir string, want storeContents) {
 	testEarlierStore(t, dir, source, want)
 }
 
-// An archived cluster starts again in different directories and with different addresses.
+// An archived cluster starts again in different directories and with different addresses. A sample
+// starts only the newest ones, because TestRecoverMemberOfEarlierVersion opens every archive.
 func TestClusterOfEarlierVersion(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	forEachArchivedCluster(t, testEarlierCluster)
+	count := longtest.Repetitions(2, len(archivedClusters))
+	forEachArchivedCluster(t, archivedClusters[len(archivedClusters)-count:], testEarlierCluster)
 }
 
 func testEarlierCluster(t *testing.T, dir string, want storeContents) {

@@ -39,7 +39,7 @@ func TestAlertsOfServer(t *testing.T) {
 }
 
 func TestAlertsOfCluster(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipRepetition(t)
 	testAlerts(t, 3)
 }
 

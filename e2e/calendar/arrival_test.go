@@ -328,6 +328,8 @@ type way struct {
 	arrive     func(*testing.T, *origin) *ruled
 	isFollowed bool // the team's rules do not apply
 	isImport   bool
+	// isVariation is set if the way only combines others, or changes their source.
+	isVariation bool
 }
 
 var otherWays = map[string]way{
@@ -389,12 +391,12 @@ func allWays() map[string]way {
 		if name == undatedSource {
 			first, again = asNew, asReturning
 		}
-		ways["a first import from "+name] = way{promise: first, isImport: true, arrive: func(t *testing.T, o *origin) *ruled {
+		ways["a first import from "+name] = way{promise: first, isImport: true, isVariation: strings.HasPrefix(name, "Distribution's"), arrive: func(t *testing.T, o *origin) *ruled {
 			r := withRules(startSite(t, accessRules))
 			require.Empty(t, r.importTwice(prepare(t, o)).Problems)
 			return r
 		}}
-		ways["a return from "+name] = way{promise: again, isImport: true, arrive: func(t *testing.T, o *origin) *ruled {
+		ways["a return from "+name] = way{promise: again, isImport: true, isVariation: name != "an export", arrive: func(t *testing.T, o *origin) *ruled {
 			start := prepare(t, o)
 			r := withRules(o.site)
 			if name == "a running registry" { // The source must keep its tags.
@@ -412,7 +414,7 @@ func allWays() map[string]way {
 	// The order must survive each further move of a converted store.
 	for _, name := range []string{"a follower", "an undelete", "a recovery", "a first import from an export", "a first import from a running registry"} {
 		next := ways[name]
-		ways[name+" after a conversion"] = way{promise: next.promise, isFollowed: next.isFollowed, isImport: true, arrive: func(t *testing.T, o *origin) *ruled {
+		ways[name+" after a conversion"] = way{promise: next.promise, isFollowed: next.isFollowed, isImport: true, isVariation: true, arrive: func(t *testing.T, o *origin) *ruled {
 			c := o.converted(t)
 			o.stop()
 			machines{c.site}.wait(t, 4, day)
@@ -429,7 +431,12 @@ func TestCalendarOfArrivals(t *testing.T) {
 	t.Parallel()
 	clocktest.Test(t, func(t *testing.T) {
 		for name, w := range allWays() {
-			t.Run(name, func(t *testing.T) { w.check(w.arrive(t, newOrigin(t))) })
+			t.Run(name, func(t *testing.T) {
+				if w.isVariation {
+					longtest.SkipRepetition(t)
+				}
+				w.check(w.arrive(t, newOrigin(t)))
+			})
 		}
 	})
 }

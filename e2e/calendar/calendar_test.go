@@ -1,8 +1,8 @@
 //go:build full
 
 // Package calendar runs whole servers for simulated months, while clients keep working. Only the
-// servers' own background tasks clean up. Each scenario lasts at least three times as long as the
-// longest period in its rules.
+// servers' own background tasks clean up. In a full run, each scenario lasts at least three times
+// as long as the longest period in its rules. A sample outlasts that period once.
 package calendar
 
 import (
@@ -80,7 +80,7 @@ func TestCalendarOfServer(t *testing.T) {
 		deployedByDigest := m.publish(s, app, "deployed", "latest")
 		m.publish(s, app, "overwritten late", "staging")
 
-		for today := 1; today <= 90; today++ {
+		for today := 1; today <= longtest.Repetitions(48, 90); today++ {
 			if today == 40 { // The monthly job's image is due to expire during this downtime.
 				s.stop()
 				clocktest.Advance(t, 7*day)
@@ -120,7 +120,7 @@ func TestCalendarOfCache(t *testing.T) {
 		upstream := startSite(t, `policy: {retention: [{name: former, repositories: ["**"], untagged: 1h}]}`)
 		cache := startSite(t, fmt.Sprintf("proxy: {remoteurl: %q, username: node, password: %q, private: [app]}", upstream.url, password))
 		m := &model{untagged: 7 * day}
-		for today := 1; today <= 30; today++ {
+		for today := 1; today <= longtest.Repetitions(14, 30); today++ {
 			m.liveThrough(cache, today, day/2, func(id string) {
 				m.push("app", upstream.ci.Push("app", multiPlatform(id), "latest"), "latest").pull(cache.node)
 			})
@@ -141,7 +141,7 @@ func TestCalendarOfFollower(t *testing.T) {
 		local := strings.NewReplacer("https://hq.example.com", source.url, "robot:follower", "node", "/etc/elliptics-registry/follower.token", writeFile(t, password))
 		follower := startSite(t, local.Replace(fromManual(t, "recipes/second-site.md")))
 		m := &model{newest: 4, lag: 7 * day}
-		for today := 1; today <= 30; today++ {
+		for today := 1; today <= longtest.Repetitions(16, 30); today++ {
 			source.ci.Push(fmt.Sprint("shop/branch/", today), registrytest.Image(fmt.Sprint(today)), "a", "b", "c", "latest")
 			m.liveThrough(follower, today, day/2, func(id string) { m.publish(source, "shop/app", id, "nightly-"+id, "latest") })
 			m.images[len(m.images)-1].download(follower.scanner)

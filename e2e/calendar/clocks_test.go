@@ -42,7 +42,7 @@ func TestCalendarOfWrongClocks(t *testing.T) {
 }
 
 func TestCalendarOfCluster(t *testing.T) {
-	longtest.Skip(t)
+	longtest.SkipRepetition(t)
 	t.Parallel()
 	clocktest.Test(t, func(t *testing.T) { newCluster(t, clockRules).liveWithWrongClocks(t) })
 }

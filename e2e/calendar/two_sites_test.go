@@ -38,7 +38,7 @@ func TestCalendarOfTwoSitesForAYear(t *testing.T) {
 		usedAtSource := publish("used at the source", "latest")
 		unusedImage := publish("unused image", "latest")
 
-		for today := 0; today < 365; today++ {
+		for today := range longtest.Repetitions(45, 365) {
 			if today%30 == 0 {
 				publish(fmt.Sprint(today), fmt.Sprint("nightly-", today), "latest")
 				follower.stop()

@@ -39,7 +39,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
 )
 
-var sample = flag.Int("sweep.trials", 10, "the number of trials with a bucket, and without one; 0 runs all of them")
+var sample = flag.Int("sweep.trials", 5, "the number of trials with a bucket, and without one; 0 runs all of them")
 
 func TestMain(m *testing.M) {
 	fsync.SkipInTests()

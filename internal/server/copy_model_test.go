@@ -90,17 +90,17 @@ func TestCopyModel(t *testing.T) {
 	t.Parallel()
 	racetest.SkipSequential(t)
 	for seed := range seedtest.Range(t, 134, 1) {
-		playCopies(t, seed)
+		playCopies(t, seed, longtest.Repetitions(copyTrials/4, copyTrials))
 	}
 }
 
-func playCopies(t *testing.T, seed uint64) {
+func playCopies(t *testing.T, seed uint64, trials int) {
 	m := newCopyModel(t, seed)
-	for i := range copyTrials {
+	for i := range trials {
 		m.trial(i)
 	}
 	t.Log(m.seen)
-	if !seedtest.IsDefault() {
+	if !seedtest.IsDefault() || trials < copyTrials {
 		return
 	}
 	for _, outcome := range []string{

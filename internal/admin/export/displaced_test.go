@@ -128,13 +128,14 @@ func deletedInAWeek(r *imagestest.Registry) (deleted []string) {
 
 func TestImportCostsOnlyTheNamedTagsAndOnlyWithConsent(t *testing.T) {
 	longtest.Skip(t)
-	t.Run("undated", func(t *testing.T) { checkCostOfImports(t, randomSource, 11) })
-	t.Run("dated", func(t *testing.T) { checkCostOfImports(t, randomExport, 3) })
+	seeds := longtest.Repetitions(12, 40)
+	t.Run("undated", func(t *testing.T) { checkCostOfImports(t, randomSource, seeds, longtest.Repetitions(1, 11)) })
+	t.Run("dated", func(t *testing.T) { checkCostOfImports(t, randomExport, seeds, longtest.Repetitions(1, 3)) })
 }
 
-func checkCostOfImports(t *testing.T, newSource func(*testing.T, uint64) importer.Source, minCostly int) {
+func checkCostOfImports(t *testing.T, newSource func(*testing.T, uint64) importer.Source, seeds, minCostly int) {
 	var costly, pessimistic int
-	for seed := range seedtest.Range(t, 0, 40) {
+	for seed := range seedtest.Range(t, 0, seeds) {
 		source := newSource(t, seed)
 		with, existing := randomHistory(t, seed)
 		without, _ := randomHistory(t, seed)

@@ -58,7 +58,7 @@ func Main(m *testing.M) {
 	envtest.Clear()
 	_ = os.Unsetenv("SSL_CERT_FILE") // Every new S3 client would parse this file again.
 	debug.SetGCPercent(400)
-	debug.SetMemoryLimit(2 << 30) // The long tests keep a gigabyte, and would thrash near the limit.
+	debug.SetMemoryLimit(3 << 30) // The long tests keep up to 1.5 GB, and thrash near the limit.
 	kvtest.UseLargeStacks()
 	os.Exit(m.Run())
 }
