@@ -34,7 +34,7 @@ func take(path string) error {
 // tools holds the build functions of programs that Linux distributions do not package in a recent
 // enough version. Each program is built on first use.
 var tools = map[string]func() error{
-	hasty: sync.OnceValue(func() error { return build(hasty, "..", "./cmd/elliptics-registry", "-tags", "shorthours") }),
+	hasty: sync.OnceValue(func() error { return build(hasty, "..", "./cmd/elliptics-registry", "-tags", "shorthours", quickBuild) }),
 	clocked: sync.OnceValue(func() error {
 		if *given != "" || *realClocks {
 			return os.Symlink("elliptics-registry", filepath.Join(bin, clocked))

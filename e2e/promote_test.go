@@ -23,7 +23,7 @@ import (
 )
 
 // Each new image costs a run of Grype, so by default most promotions return to an earlier image.
-var promotedImages = flag.Int("promote.images", 3, "the number of different images in the promotions of TestPromotionKeepsTheTagServed")
+var promotedImages = flag.Int("promote.images", 2, "the number of different images in the promotions of TestPromotionKeepsTheTagServed")
 
 const promotions = 20
 
