@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/opencontainers/go-digest"
@@ -45,17 +46,14 @@ func TestChartWithOtherAnnotationsIsACopy(t *testing.T) {
 type failingConfig struct {
 	kv.Store
 	config digest.Digest
-	err    error
-	reads  int
+	err    atomic.Pointer[error] // The store also reads in the background, to confirm damage.
 }
 
+func (s *failingConfig) failWith(err error) { s.err.Store(&err) }
+
 func (s *failingConfig) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
-	if !strings.HasSuffix(key, db.BlobKey(s.config)) {
-		return s.Store.Read(ctx, group, key, offset, size)
-	}
-	s.reads++
-	if s.err != nil {
-		return kv.Value{}, s.err
+	if err := *s.err.Load(); err != nil && strings.HasSuffix(key, db.BlobKey(s.config)) {
+		return kv.Value{}, err
 	}
 	return s.Store.Read(ctx, group, key, offset, size)
 }
@@ -66,7 +64,8 @@ func TestUnreadableConfigurationOfALaterBuild(t *testing.T) {
 	require.NoError(t, err)
 	app, err := f.PutManifest(t.Context(), "app", images.PutManifest{Content: f.upload("app", "a", "os", "app"), Way: permit.FileImport})
 	require.NoError(t, err)
-	disk := &failingConfig{Store: f.Groups, config: app.Document().Config.Digest, err: wire.ErrTimeout}
+	disk := &failingConfig{Store: f.Groups, config: app.Document().Config.Digest}
+	disk.failWith(wire.ErrTimeout)
 	source := f.Another(disk)
 	judge := func() error {
 		l, err := source.StoredDenylist(t.Context())
@@ -85,16 +84,15 @@ func TestUnreadableConfigurationOfALaterBuild(t *testing.T) {
 	require.True(t, images.IsUnavailable(judge()))
 	require.True(t, tellFollower().Incomplete)
 
-	disk.err = kv.ErrCorrupt
+	disk.failWith(kv.ErrCorrupt)
 	require.NoError(t, judge(), "a damaged configuration has no fingerprint")
 
-	disk.err = nil
+	disk.failWith(nil)
 	require.ErrorIs(t, judge(), images.ErrBlocked)
-	disk.reads = 0
+	disk.failWith(wire.ErrTimeout)
 	answer := tellFollower()
-	require.False(t, answer.Incomplete)
+	require.False(t, answer.Incomplete, "the configuration is read again")
 	require.Equal(t, app.Digest, answer.Blocked[0].Digest)
-	require.Zero(t, disk.reads, "the configuration is read again")
 }
 
 func TestIncompleteBlockIsMarkedUntilItIsRepeated(t *testing.T) {
