@@ -58,8 +58,10 @@ test-kubernetes: ## follow docs/guide/10-kubernetes.md under load, on a temporar
 # test binary. The arithmetic of TLS and bcrypt is not instrumented, because it
 # shares no memory and would take a fifth of the time. It must not use the
 # specialized allocators, which hide from the detector that memory is reused.
+# Without inlining, the project's own packages compile a third faster.
 ARITHMETIC = $(addprefix crypto/internal/fips140/,bigmod edwards25519/... mlkem nistec/...) golang.org/x/crypto/blowfish
-RACE = GOEXPERIMENT=nosizespecializedmalloc GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race $(ARITHMETIC:%=-gcflags=%=-race=false) -tags full,pebblegozstd -vet=off -timeout 30m $(TESTFLAGS)
+RACE = GOEXPERIMENT=nosizespecializedmalloc GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race $(ARITHMETIC:%=-gcflags=%=-race=false) '-gcflags=./...=-l -dwarf=false' \
+	-tags full,pebblegozstd -vet=off -timeout 30m $(TESTFLAGS)
 
 # The code in these directories is concurrent even in a sequential test.
 CONCURRENT = internal/backend/cluster/consensus internal/backend/cluster/peers internal/backend/local \
