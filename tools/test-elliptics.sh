@@ -46,4 +46,4 @@ elif [ -z "${ELLIPTICS_TEST_GROUPS:-}" ]; then
 fi
 
 echo "testing groups $ELLIPTICS_TEST_GROUPS on $ELLIPTICS_TEST_REMOTES"
-ELLIPTICS_TEST_LONG=${ELLIPTICS_TEST_LONG:-sample} "$go" test -tags full -vet=off -count 1 "$@" ./elliptics ./driver ./v1
+ELLIPTICS_TEST_LONG=1 "$go" test -tags full -vet=off -count 1 "$@" ./elliptics ./driver ./v1

@@ -123,7 +123,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 		{"1764a646", ".", false}, {"1764a646-cluster", "reg1", true},
 	} {
 		t.Run(c.archive, func(t *testing.T) {
-			// A cluster writes the same bucket as a single server of its version.
+			// A sample restores each version's bucket once, and a cluster's only for the newest.
 			if commit, isCluster := strings.CutSuffix(c.archive, "-cluster"); isCluster && commit != archivedClusters[len(archivedClusters)-1] {
 				longtest.SkipRepetition(t)
 			}
