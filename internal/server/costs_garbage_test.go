@@ -27,8 +27,9 @@ import (
 type garbage struct{ objects, bytes int }
 
 // smallPullGarbage bounds the six requests of a repeated pull, with a login, the audit trail, and
-// metrics. The bound on objects leaves less than one to spare for each request.
-var smallPullGarbage = garbage{objects: 485, bytes: 60 << 10}
+// metrics. The bound on objects leaves less than one to spare for each request. Calibrate it with
+// GOMAXPROCS=1, because with more threads, the least count is often a few objects too low.
+var smallPullGarbage = garbage{objects: 491, bytes: 60 << 10}
 
 // testGarbageOfSmallPull is far stricter than everydayCosts, because its client allocates nothing.
 func testGarbageOfSmallPull(t *testing.T) {
