@@ -364,7 +364,11 @@ func (r *RepositoryLoader) AddTag(ctx context.Context, name string, states []Tag
 	if err != nil {
 		return err
 	}
-	rec.Mtime = r.Timestamp(timestampOf(current.Set))
+	if times.Version != 0 {
+		// Earlier versions did not save the time of a conversion, which readers take from Mtime.
+		current = (&db.Tag{TagChange: current, Record: rec}).WithConversion(times.Pushed).TagChange
+	}
+	rec.Mtime = r.Timestamp(timestampOf(current.Arrived()))
 	entry := entryWithTime(name, ts, orDefault(times.Listed, current.Set))
 	if current.Digest == "" {
 		rec.State = format.StateTombstone

@@ -296,6 +296,9 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 	}
 	t.States = states
 	t.Pushed, err = r.db.LastPush(ctx, r.name, name, states[0])
+	if states[0].Set.Equal(now.Set) {
+		states[0] = now.WithConversion(t.Pushed).TagChange
+	}
 	t.Pushed = db.RankIn(states, states[0].Digest, orDefault(t.Pushed, states[0].Set))
 	return t, err
 }

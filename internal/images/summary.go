@@ -207,7 +207,9 @@ func tagTargets(repository string, tags *store.List) listedRecords {
 			if err != nil {
 				return listValue{}, err
 			}
-			return listValue{digest: t.Digest, rank: timestampOf(t.ImportedRank())}, checkKnown(rec)
+			e, _ := tags.Get(name)
+			rank := t.WithConversion(db.TagSet(e)).ImportedRank()
+			return listValue{digest: t.Digest, rank: timestampOf(rank)}, checkKnown(rec)
 		},
 	}
 }
@@ -261,7 +263,8 @@ func (s *Store) TagState(ctx context.Context, repository, tag string) (TagState,
 	// another registry or undeleted, only the list entry has the time of the original push.
 	tags, err := s.records.List(ctx, db.TagsList(repository))
 	if e, ok := tags.Get(tag); ok && !e.Dropped() && t.Digest != "" {
-		return TagState{Name: tag, Digest: t.Digest, Changed: db.TagSet(e), Rank: t.ImportedRank()}, nil
+		set := db.TagSet(e)
+		return TagState{Name: tag, Digest: t.Digest, Changed: set, Rank: t.WithConversion(set).ImportedRank()}, nil
 	}
 	automatic := t.IsCleanup() || IsFollowActor(t.By)
 	return TagState{Name: tag, Digest: t.Digest, Changed: t.Set, Expired: t.Digest == "" && automatic}, err

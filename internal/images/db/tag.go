@@ -227,7 +227,7 @@ func ParseTag(repository, tag string, rec *format.Record) (*Tag, error) {
 	if !Visible(rec) {
 		t.Digest = ""
 	}
-	t.noteConversion()
+	t.noteConversion(rec.Mtime.Time())
 	return t, nil
 }
 

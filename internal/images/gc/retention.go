@@ -323,6 +323,7 @@ func (r *retainer) readCandidates(ctx context.Context) error {
 				return nil
 			}
 			pushed, err := r.db.LastPush(ctx, r.repository, t.Name, t.TagChange)
+			t = t.WithConversion(pushed)
 			*c = candidate{TagChange: t.TagChange, pushed: latest(db.TagSet(e), pushed), imported: importTime(t), returned: t.ReturnedAt(t.Digest)}
 			if !c.imported.IsZero() && !pushed.IsZero() {
 				c.pushed = pushed // After an undelete, the tag list has the time of the import.
