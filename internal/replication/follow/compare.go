@@ -306,6 +306,9 @@ func (c *comparison) run(ctx context.Context, inventory images.Inventory) error 
 	if err != nil {
 		return err
 	}
+	if err := c.noteItem(ctx, "the order of the tags", c.copyRanks(ctx, local)); isInterruption(ctx, err) {
+		return err
+	}
 	c.findNewestImages(local)
 	// Begin with the tag whose download could not start in the previous comparison. The tags thus
 	// take turns, and tags that keep moving cannot occupy all download slots forever.

@@ -2,12 +2,17 @@ package follow_test
 
 import (
 	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
@@ -81,4 +86,51 @@ func TestEstimatedPushTimesDoNotLookRepaired(t *testing.T) {
 		require.NoError(t, gc.New(local.Store, gc.Options{}).ApplyRetention(t.Context(), false, func(gc.Expired) {}))
 		require.Len(t, local.tags(), 9)
 	})
+}
+
+// withoutRanks answers like 1764a646, which reports no rank for a converted tag.
+func withoutRanks(w http.ResponseWriter, r *http.Request, registry http.Handler) {
+	answer := httptest.NewRecorder()
+	r.Header.Del("Accept-Encoding")
+	registry.ServeHTTP(answer, r)
+	maps.Copy(w.Header(), answer.Header())
+	body := regexp.MustCompile(`,"rank":"[^"]*"`).ReplaceAll(answer.Body.Bytes(), nil)
+	if len(body) < answer.Body.Len() {
+		w.Header().Del("Content-Length")
+	}
+	w.WriteHeader(answer.Code)
+	w.Write(body)
+}
+
+func TestFollowersLearnTheOrderOfConvertedTags(t *testing.T) {
+	source, second := twoSites(t)
+	third := newSite(t, source.clock, false)
+	for age, tag := range []string{"v4", "v3", "v2", "v1"} {
+		state := db.TagChange{Digest: source.push("app").Digest, Set: source.clock.now().Add(-time.Duration(age+1) * time.Hour)}
+		require.NoError(t, source.AdoptTag(t.Context(), "app", tag, []db.TagChange{state}))
+	}
+	source.intercept(withoutRanks)
+	pass(t, second.follow(source))
+	chained := third.follow(second)
+	pass(t, chained)
+
+	source.intercept(nil)
+	restarted := second.follow(source)
+	pass(t, restarted)
+	pass(t, chained)
+
+	// The correction is written once, and does not count as a local change.
+	corrected, err := second.Fingerprints(t.Context(), []string{"app"})
+	require.NoError(t, err)
+	require.Empty(t, pass(t, restarted).Details)
+	later, err := second.Fingerprints(t.Context(), []string{"app"})
+	require.NoError(t, err)
+	require.Equal(t, corrected[0].Fingerprint, later[0].Fingerprint)
+
+	source.clock.advance(25 * time.Hour)
+	for _, s := range []*site{second, third} {
+		s.SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "two", Repositories: []string{"**"}, Tags: []string{"*"}, Newest: 2}}})
+		require.NoError(t, gc.New(s.Store, gc.Options{}).ApplyRetention(t.Context(), false, func(gc.Expired) {}))
+		require.ElementsMatch(t, []string{"v3", "v4"}, imagestest.TagsOf(t, s.Store, "app"))
+	}
 }

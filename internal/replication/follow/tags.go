@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math/bits"
+	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -59,6 +60,27 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 		return c.submit(ctx, &change{local: local, to: images.TagState{Name: name}})
 	}
 	return c.queryAndSync(ctx, local, isNeeded)
+}
+
+// copyRanks stores the ranks that the source has begun to report since the tags were copied, as it
+// does for converted tags after its upgrade. A tag without its rank counts as newer, so the oldest
+// tags go first: an interruption then ranks no old release above a new one.
+func (c *comparison) copyRanks(ctx context.Context, local []*db.Tag) error {
+	var unranked []*db.Tag
+	for _, t := range local {
+		theirs := c.listed[t.Name]
+		isCopy := t.Digest != "" && t.Digest == theirs.Digest && t.By == c.actor
+		if isCopy && t.Rank.IsZero() && !theirs.Rank.IsZero() {
+			unranked = append(unranked, t)
+		}
+	}
+	slices.SortFunc(unranked, func(a, b *db.Tag) int { return c.listed[a.Name].Rank.Compare(c.listed[b.Name].Rank) })
+	for _, t := range unranked {
+		if err := c.store.SetRank(ctx, c.r.name, t, c.listed[t.Name].Rank); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // isAttachedToLocalImage reports whether a tag, such as a signature, belongs to a local image. Such
