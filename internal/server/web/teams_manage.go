@@ -271,6 +271,9 @@ func (h *Handler) roleWarnings(ctx context.Context, t *teams.Team, name string, 
 	}
 	if role != policy.Lead {
 		warnings = append(warnings, h.leftByLead(ctx, t, name)...)
+	} else if h.accessRules().IsGuest(strings.TrimPrefix(name, "group:")) {
+		const text = `the entry "users" does not include %s, but a lead can create a robot, which may pull what "users" may pull`
+		warnings = append(warnings, fmt.Sprintf(text, name))
 	}
 	return warnings
 }
@@ -281,45 +284,80 @@ func (h *Handler) removeMember(r *route.Request, request ops.RemoveMemberRequest
 		return nil, err
 	}
 	name := strings.TrimSpace(request.Member)
+	if t.Members[name].Role == "" {
+		return nil, explainTeamError(teams.ErrNotMember)
+	}
 	if request.DryRun {
-		if t.Members[name].Role == "" {
-			return nil, explainTeamError(teams.ErrNotMember)
-		}
 		warnings, err := h.afterLeaving(r.Context(), h.peopleReader(), t, name, request.Leaving)
 		return h.teamChanged(r, t, name, "Nothing was changed", warnings...), err
 	}
-	err = h.opt.Teams.RemoveMember(r.Context(), t, name)
-	if !errors.Is(err, teams.ErrNotMember) {
-		record.For = name
-		r.Audit(record.WithOutcome(err))
+	record.For = name
+	// Only the membership shows a repetition that work is left, so it ends after the tokens.
+	var revoked []string
+	if !request.KeepTokens && isPerson(name) {
+		_, revoked, err = revokeCreated(r.Context(), h.peopleOperator(r), t, name, request.Leaving)
 	}
+	if err != nil {
+		r.Audit(record.WithOutcome(err))
+		return nil, h.demoteLeaver(r, t, name, revoked, err)
+	}
+	err = h.opt.Teams.RemoveMember(r.Context(), t, name)
+	r.Audit(record.WithOutcome(err))
 	if err != nil {
 		return nil, explainTeamError(err)
 	}
 	if policy.IsRobotOf(t.Name, name) {
 		h.revokeEnded(r, func(owner string) bool { return owner == name })
 	}
+	// The member could still create tokens during the first revocation.
 	warnings, err := h.afterLeaving(r.Context(), h.peopleOperator(r), t, name, request.Leaving)
 	if err != nil {
 		h.opt.Logger.Error("cannot revoke the tokens that a removed member has created", "team", t.Name, "member", name, "error", err)
-		const text = "%s was removed, but the robots' tokens that this member has created may still work, so revoke them on the Robots tab. %s"
+		const text = "%s was removed, but the robots' tokens that this member has created during the removal may still work, so revoke them on the Robots tab. %s"
 		return nil, route.NewProblem(http.StatusServiceUnavailable, fmt.Sprintf(text, name, route.StorageMessage(err)))
 	}
-	return h.teamChanged(r, t, name, "Removed "+name+" from the team", warnings...), nil
+	return h.teamChanged(r, t, name, "Removed "+name+" from the team", slices.Concat(revoked, warnings)...), nil
 }
 
-// afterLeaving revokes the tokens that a removed member has created for the team's own robots, and
-// returns the warnings of the removal. The member may have been demoted since creating them.
-func (h *Handler) afterLeaving(ctx context.Context, o people.Operator, t *teams.Team, member string, request ops.Leaving) (warnings []string, err error) {
-	isGroup := strings.HasPrefix(member, "group:")
-	if isGroup || tokens.IsAnyRobot(member) {
-		return h.leftByLead(ctx, t, member), nil
+// demoteLeaver makes a member whose tokens could not all be revoked a reader, who can neither push
+// nor create tokens. It returns the error of the unfinished removal.
+func (h *Handler) demoteLeaver(r *route.Request, t *teams.Team, name string, warnings []string, cause error) error {
+	h.opt.Logger.Error("cannot revoke the tokens that a leaving member has created", "team", t.Name, "member", name, "error", cause)
+	member := t.Members[name]
+	if member.Role == policy.Lead { // A repetition no longer finds a lead.
+		warnings = append(warnings, h.settingsOfLead(r.Context(), t, name)...)
 	}
+	role := policy.Reader
+	if member.Role != role && h.setRole(r, t, policy.User{Name: name, Account: member.Account}, role) != nil {
+		role = member.Role
+	}
+	const text = "The robots' tokens that %s has created may still work, so repeat the removal. Until then, this member is a %s. " +
+		"To remove the member without revoking them, add --keep-tokens"
+	return route.NewProblem(http.StatusServiceUnavailable, withWarnings(fmt.Sprintf(text, name, role), warnings)+" "+route.StorageMessage(cause))
+}
+
+func isPerson(member string) bool {
+	return !strings.HasPrefix(member, "group:") && !tokens.IsAnyRobot(member)
+}
+
+// revokeCreated is people.Operator.RevokeCreated for the tokens of a team's own robots, which it
+// also returns.
+func revokeCreated(ctx context.Context, o people.Operator, t *teams.Team, member string, request ops.Leaving) (_ people.RobotTokens, warnings []string, err error) {
 	robots, unread := o.RobotTokens(ctx, isOwnRobot(t))
 	warnings, err = o.RevokeCreated(ctx, robots, member, request)
 	if !request.KeepTokens {
 		err = cmp.Or(err, unread)
 	}
+	return robots, warnings, err
+}
+
+// afterLeaving revokes the tokens that a removed member has created for the team's own robots, and
+// returns the warnings of the removal. The member may have been demoted since creating them.
+func (h *Handler) afterLeaving(ctx context.Context, o people.Operator, t *teams.Team, member string, request ops.Leaving) (warnings []string, err error) {
+	if !isPerson(member) {
+		return h.leftByLead(ctx, t, member), nil
+	}
+	robots, warnings, err := revokeCreated(ctx, o, t, member, request)
 	if t.Members[member].Role == policy.Lead {
 		warnings = slices.Concat(warnings, h.settingsOfLead(ctx, t, member), robots.OfUnknownCreators())
 	}

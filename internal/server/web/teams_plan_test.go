@@ -45,8 +45,8 @@ type planSite struct {
 	client *apiclient.Client
 }
 
-func newPlanSite(t *testing.T) planSite {
-	s := planSite{site: newSite(t)}
+func newPlanSite(t *testing.T, change ...func(*Options)) planSite {
+	s := planSite{site: newSite(t, change...)}
 	s.withTeams("lea", "bob", "carol")
 	server := httptest.NewServer(s.handler)
 	t.Cleanup(server.Close)
