@@ -3,9 +3,12 @@ package main
 import (
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
@@ -93,6 +96,59 @@ func TestRepetitionFinishesARemoval(t *testing.T) {
 	require.Contains(t, s.Run(cli.StatusProblems, "user rm lea"), `there is no user "lea"`)
 }
 
+func TestRepetitionRecordsTheRemovalOfAUserWithOnlyRules(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	nodes := ellipticstest.Start(t, 1)
+	s := newTeamSite(t, s3test.NewServer(t))
+	s.Configure("embedded: "+s.Dir+"/data, sync: none", clitest.NodesOf(nodes)+", groups: [1]")
+	s.Configure("admins: [root]", "admins: [root, bob]")
+	require.NoError(t, s.Start())
+	s.Run(0, "user add bob")
+
+	failure := nodes.Fail(0, wire.CmdWrite, -1, node.Fault{Status: wire.ErrIO})
+	s.Run(cli.StatusIncomplete, "user rm bob")
+	failure.Stop()
+
+	repeated := s.Run(cli.StatusProblems, "user rm bob")
+	require.Contains(t, s.Run(cli.StatusProblems, "user add bob"), "rules still name the removed user bob: operators")
+	require.Contains(t, repeated, "needs --adopt")
+}
+
+func TestRemovalWithoutTheDataDisk(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newSiteWithTeams(t, s3test.NewServer(t))
+	state, data := t.TempDir(), filepath.Join(s.Dir, "data")
+	remove := func(status int, args ...string) string {
+		t.Helper()
+		args = append([]string{"user", "rm", "--config", s.File()}, args...)
+		return clitest.RunProgram(t, []string{"XDG_STATE_HOME=" + state}, args...).Expect(t, status).ErrOut
+	}
+	s.Run(0, "user add early")
+	neverStarted := remove(0, "early")
+
+	token := s.startWithTeams()
+	s.ShutDown()
+	marker := filepath.Join(state, "elliptics-registry", "data-"+digest.FromString(data).Encoded()[:16])
+	clitest.WriteWithParents(t, marker, data+"\n")
+	require.NoError(t, os.Rename(data, data+".disk"))
+	require.NoError(t, os.Mkdir(data, 0o700))
+
+	remove(cli.StatusIncomplete, "lea", "--dry-run")
+	require.Regexp(t, `the password of "lea" is removed, but .* repeat the removal.*mount its disk`, remove(cli.StatusIncomplete, "lea"))
+	require.NotContains(t, filetest.Read(t, s.Dir+"/users"), "lea:")
+	require.Contains(t, remove(cli.StatusIncomplete, "lea"), "mount its disk")
+	require.Regexp(t, "holds no store.*repeat the removal", neverStarted)
+
+	groups, err := node.Groups(data)
+	require.NoError(t, err)
+	require.Empty(t, groups, "the removal has created a store on the mount point")
+	require.NoError(t, os.RemoveAll(data))
+	require.NoError(t, os.Rename(data+".disk", data))
+	require.Contains(t, remove(0, "lea"), token.ID)
+}
+
 func TestNewUserInheritsNothing(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -103,7 +159,7 @@ func TestNewUserInheritsNothing(t *testing.T) {
 	s.Run(0, "user add dave")
 	s.byURL(0, "user rm URL carol")
 	s.Run(0, "user rm dave")
-	s.Run(cli.StatusProblems, "user rm erin")
+	s.Run(cli.StatusProblems, "user rm erin --dry-run")
 
 	for name, want := range map[string]string{
 		"carol": "rules still name the removed user carol: team",
@@ -115,5 +171,5 @@ func TestNewUserInheritsNothing(t *testing.T) {
 	}
 	s.byURL(0, "user invite URL carol --adopt")
 	s.Run(0, "user add dave --adopt")
-	s.Run(0, "user add erin") // That removal had found nobody.
+	s.Run(0, "user add erin") // Rules may name a user who has never existed.
 }

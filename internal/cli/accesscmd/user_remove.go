@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/target"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -109,7 +110,7 @@ func removeLocalUser(registry *target.Registry, users *userFile, request ops.Rem
 	}
 	before := users.with(readAccounts(cmd, settings))
 	remove := users.removeFromFile
-	if settings != nil && !users.has(name) && (hasColon || hasStorage(settings)) {
+	if settings != nil && !users.has(name) && (hasColon || expectsStore(settings)) {
 		remove = users.removeFromStorage
 	}
 	warnings, err := remove(cmd, request)
@@ -129,6 +130,19 @@ func removeLocalUser(registry *target.Registry, users *userFile, request ops.Rem
 	return nil
 }
 
+// expectsStore reports whether the registry has a store, or is known to have had one.
+func expectsStore(settings *config.Settings) bool {
+	return hasStorage(settings) || local.HasHeldStore(settings.Storage.Embedded)
+}
+
+// withStore is withOperator, but never takes an unmounted disk for an empty store.
+func (f *userFile) withStore(cmd *cobra.Command, tool func(people.Operator) error) error {
+	if dir := f.settings.Storage.Embedded; !hasStorage(f.settings) && local.HasHeldStore(dir) {
+		return fmt.Errorf("the registry's store is missing from %s; mount its disk, or correct storage.elliptics", dir)
+	}
+	return withOperator(cmd, f.settings, tool)
+}
+
 // has reports whether the file has a line for a user, even one with an unusable password.
 func (f *userFile) has(name string) bool {
 	text, _ := credentials.ReadText(f.path) // An account can be removed while the file is unreadable.
@@ -136,7 +150,7 @@ func (f *userFile) has(name string) bool {
 }
 
 func (f *userFile) removeFromStorage(cmd *cobra.Command, request ops.RemoveUserRequest) (warnings []string, err error) {
-	err = withOperator(cmd, f.settings, func(o people.Operator) (err error) {
+	err = f.withStore(cmd, func(o people.Operator) (err error) {
 		warnings, err = o.RemoveUser(cmd.Context(), request)
 		return err
 	})
@@ -161,10 +175,14 @@ func (f *userFile) removeFromFile(cmd *cobra.Command, request ops.RemoveUserRequ
 	if err != nil {
 		return nil, err
 	}
-	if f.settings == nil || !hasStorage(f.settings) {
+	if f.settings == nil {
 		return nil, nil
 	}
-	err = withOperator(cmd, f.settings, func(o people.Operator) (err error) {
+	if !expectsStore(f.settings) {
+		const text = "%s holds no store, so only the password is affected; if this registry has run before, mount its data disk, and repeat the removal"
+		return []string{fmt.Sprintf(text, f.settings.Storage.Embedded)}, nil
+	}
+	err = f.withStore(cmd, func(o people.Operator) (err error) {
 		warnings, err = o.FinishRemoval(cmd.Context(), request)
 		return err
 	})

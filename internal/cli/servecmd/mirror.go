@@ -8,7 +8,7 @@ import (
 )
 
 // imageMarker is the marker file in the default command of the container image.
-const imageMarker markerFile = "/var/lib/elliptics-registry-known/registry"
+const imageMarker markerFile = local.InstalledMarker
 
 // useImageDefaults restores the flags of the container image's default command, which the
 // arguments "serve --mirror" replace. Without them, a cache could not be reached through a

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/opencontainers/go-digest"
 	"github.com/spf13/pflag"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
@@ -44,13 +43,7 @@ func defaultMarkers(s *config.Settings) (ofData, ofConfig markerFile) {
 	if isInside || !isWritable(dir) {
 		return "", ""
 	}
-	named := func(prefix, path string) markerFile {
-		if path == "" {
-			return ""
-		}
-		return markerFile(filepath.Join(dir, prefix+digest.FromString(local.Absolute(path)).Encoded()[:16]))
-	}
-	return named("data-", s.Storage.Embedded), named("config-", s.File)
+	return markerFile(local.DataMarker(s.Storage.Embedded)), markerFile(local.ConfigMarker(s.File))
 }
 
 // isWritable creates a directory if necessary, and reports whether files can be created in it.

@@ -18,7 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/teamretention"
 )
 
-// UnknownUserError means that nothing has the name of a removal. Hints name other spellings.
+// UnknownUserError means that nothing has the name of a removal. Hints name other spellings, or
+// say what the removal has recorded.
 type UnknownUserError struct {
 	Name  string
 	Hints []string
@@ -137,8 +138,11 @@ func (o Operator) endAccess(ctx context.Context, l leaver) (warnings []string, _
 	warnings = slices.Concat(revoked, l.onlyAdministrator, lastLead, memberships, invitations)
 
 	hadName := l.hadAccount || l.hadLogin || slices.Contains(owners, l.Name) || len(memberships)+len(robots.CreatedBy(l.Name)) > 0
+	// After an interrupted removal, the rules may be the only trace of a user of the password file.
+	isInRules := o.Rules.Access != nil && len(o.Rules.Naming(l.Name)) > 0
+	isRecorded := (hadName || isInRules) && !l.DryRun && !l.hadAccount && !o.Issuers.HasUser(l.Name)
 	var recordErr error
-	if hadName && !l.DryRun && !l.hadAccount && !o.Issuers.HasUser(l.Name) {
+	if isRecorded {
 		recordErr = o.Tokens.RecordRemoval(ctx, l.Name)
 	}
 	if l.KeepTokens {
@@ -148,7 +152,11 @@ func (o Operator) endAccess(ctx context.Context, l leaver) (warnings []string, _
 		return warnings, fmt.Errorf("%w: %w", ErrUnfinished, err)
 	}
 	if !hadName {
-		return nil, &UnknownUserError{Name: l.Name}
+		unknown := &UnknownUserError{Name: l.Name}
+		if isRecorded {
+			unknown.Hints = []string{"rules name this user, so the removal is recorded, and a new user with this name needs --adopt"}
+		}
+		return nil, unknown
 	}
 	isLeaver := func(creator string) bool { return creator == l.Name }
 	return slices.Concat(warnings, o.leftSettings(ctx, isLeaver), robots.OfUnknownCreators()), nil
