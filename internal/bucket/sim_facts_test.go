@@ -29,6 +29,7 @@ func init() {
 		}{name, run})
 	}
 	add("a repeated push between rounds", scenario.repeatedPush)
+	add("a repeated push by digest", scenario.repeatedPushByDigest)
 	add("pulls in their own parts", scenario.pullsInOwnParts)
 	add("outdated pulls", scenario.outdatedPulls)
 	add("going back in time", scenario.goingBack)
@@ -132,6 +133,18 @@ func (c scenario) repeatedPush() {
 	got, err := restored.Manifest(c.t.Context(), "app", want.Digest)
 	require.NoError(c.t, err)
 	c.check(got.Pushed.Equal(want.Pushed), "a restore changes when a manifest was pushed")
+}
+
+func (c scenario) repeatedPushByDigest() {
+	first := c.now
+	for _, tags := range [][]string{{"stable"}, nil} {
+		c.push(c.r, "app", c.images[0], tags...)
+		c.work(c.r, c.p)
+		c.advance(time.Hour)
+	}
+	got, err := c.drill("").Manifest(c.t.Context(), "app", c.images[0].Digest)
+	require.NoError(c.t, err)
+	c.check(got.Pushed.Sub(first) >= time.Hour && got.Arrived().Sub(first) < time.Hour, "a restore confuses a manifest's first and last push")
 }
 
 func (c scenario) pullsInOwnParts() {

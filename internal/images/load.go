@@ -239,6 +239,7 @@ func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) e
 	p := &put{
 		PutManifest: PutManifest{Content: m.Content, Digest: m.Digest, By: m.By},
 		store:       r.store, repository: r.name, doc: m.Document, key: db.ManifestKey(r.name, m.Digest), absent: m.Absent[:min(len(m.Absent), maxAbsent)],
+		firstPushed: m.FirstPushed,
 	}
 	ts := r.Timestamp(m.Version)
 	rec := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: p.key}
@@ -246,8 +247,8 @@ func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) e
 		rec.Mtime = r.Timestamp(timestampOf(orDefault(m.Renewed, m.Pushed)))
 		p.adoptedAt = unlessEqual(m.Pushed, rec.Mtime.Time())
 	}
-	attr, err := p.attribute()
-	rec.Attrs = map[string][]byte{db.AttrManifest: attr}
+	attrs, err := p.attributes()
+	rec.Attrs = attrs
 	if err := errors.Join(err, p.storeContent(ctx, rec, nil)); err != nil {
 		return err
 	}

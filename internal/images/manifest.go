@@ -135,7 +135,7 @@ func (s *Store) restoration(ctx context.Context, repository string, d digest.Dig
 	}
 	return &put{
 		PutManifest: PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: d, By: m.By, Origin: m.Origin, Way: permit.Completion},
-		store:       s, repository: repository, doc: doc, key: rec.Name, absent: m.Absent,
+		store:       s, repository: repository, doc: doc, key: rec.Name, absent: m.Absent, firstPushed: m.FirstPushed,
 		restore: &restoration{by: actor, pushed: m.Pushed},
 	}, nil
 }

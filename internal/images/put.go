@@ -89,6 +89,8 @@ type put struct {
 	// or from a backup. Otherwise, it is zero.
 	adoptedAt time.Time
 	absent    []digest.Digest // the children that an index lacked when it was imported
+	// firstPushed is Manifest.FirstPushed of a manifest that is undeleted, or comes from a backup.
+	firstPushed time.Time
 
 	// outlivedTags means that a read after the write of the tags has found the manifest live.
 	outlivedTags bool

@@ -55,11 +55,13 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 	} else if err := p.storeContent(ctx, rec, old); err != nil {
 		return nil, err
 	}
-	if unchanged {
-		return rec, nil
+	var err error
+	switch {
+	case !unchanged:
+		rec.Attrs, err = p.attributes()
+	case rec.Mtime != old.Mtime:
+		rec.Attrs, err = db.RenewedAttrs(old)
 	}
-	attr, err := p.attribute()
-	rec.Attrs = map[string][]byte{db.AttrManifest: attr}
 	return rec, err
 }
 
@@ -106,16 +108,17 @@ func (p *put) takesOver(old *format.Record) bool {
 	return err == nil && m.Origin != ""
 }
 
-// attribute returns the encoded metadata for the manifest's record.
-func (p *put) attribute() ([]byte, error) {
+// attributes returns the encoded metadata for the manifest's record.
+func (p *put) attributes() (map[string][]byte, error) {
 	a := db.ManifestAttr{
 		MediaType: p.doc.MediaType, ArtifactType: p.doc.ArtifactType, Subject: p.doc.Subject, Annotations: p.doc.Annotations, By: p.By, Origin: p.Origin,
-		Absent: p.absent,
+		Absent: p.absent, FirstPushed: p.firstPushed,
 	}
 	if p.restore != nil {
 		a.Pushed = &p.restore.pushed
 	} else if !p.adoptedAt.IsZero() {
 		a.Pushed = &p.adoptedAt
 	}
-	return json.Marshal(a)
+	attr, err := json.Marshal(a)
+	return map[string][]byte{db.AttrManifest: attr}, err
 }

@@ -16,7 +16,7 @@ import (
 // a new one.
 type restoration struct {
 	by     string                 // the user name to record in tag histories
-	pushed time.Time              // when the manifest was first pushed
+	pushed time.Time              // Manifest.Pushed before the deletion
 	wanted func(now *db.Tag) bool // reports whether to set a tag, given its current state
 	// tagPushed holds the time of each tag's last push. An undelete keeps these times, so that the
 	// restored tags do not count as newly pushed.

@@ -16,6 +16,8 @@ import (
 type ManifestTimes struct {
 	By     string    `json:"by,omitempty"`
 	Pushed time.Time `json:"pushed,omitzero"`
+	// FirstPushed is zero unless a repeated push has advanced Pushed.
+	FirstPushed time.Time `json:"first_pushed,omitzero"`
 	// Renewed is when the manifest's record was last modified (its Mtime), for example by a
 	// repeated push. It is zero if that time equals Pushed.
 	Renewed time.Time `json:"renewed,omitzero"`
@@ -26,7 +28,7 @@ type ManifestTimes struct {
 // ManifestTimesOf returns who pushed the manifest m and when, in the form that a backup stores. rec
 // is the manifest's record.
 func ManifestTimesOf(m *db.Manifest, rec *format.Record) ManifestTimes {
-	return ManifestTimes{By: m.By, Pushed: m.Pushed.UTC(), Renewed: unlessEqual(rec.Mtime.Time(), m.Pushed), Version: rec.Timestamp.Step(0)}
+	return ManifestTimes{By: m.By, Pushed: m.Pushed.UTC(), FirstPushed: m.FirstPushed, Renewed: unlessEqual(rec.Mtime.Time(), m.Pushed), Version: rec.Timestamp.Step(0)}
 }
 
 // TagTimes holds the times that a backup must store for a tag in addition to the tag's history. The

@@ -46,6 +46,25 @@ func TestUndeleteBringsBackAnImage(t *testing.T) {
 	}
 }
 
+func TestFirstPushSurvivesRepetitionsAndAnUndelete(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	first := imagestest.PutImage(t, a.Store, "r", 1, "v1")
+	var last *images.Manifest
+	for range 2 {
+		a.Pass(2)
+		last = imagestest.PutImage(t, a.Store, "r", 1)
+		require.True(t, last.Pushed.After(first.Pushed))
+		require.True(t, last.Arrived().Equal(first.Pushed))
+	}
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", first.Digest, "bert"))
+	_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: first.Digest})
+	require.NoError(t, err)
+	imagestest.RequireComplete(t, a.Store, "r", last)
+
+	require.NoError(t, imagestest.DeleteManifest(t.Context(), a, "r", first.Digest, "bert"))
+	require.True(t, imagestest.PutImage(t, a.Store, "r", 1).Arrived().After(last.Pushed), "a deleted image arrives anew")
+}
+
 // A conditional undelete does not move back a tag that was pushed after the caller read it.
 func TestUndeleteIfMatch(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})

@@ -1,10 +1,13 @@
 package db
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"time"
 
@@ -93,7 +96,12 @@ type Manifest struct {
 	// Absent lists the children that an index lacked when it was imported, as when "docker save"
 	// has written only one platform.
 	Absent []digest.Digest
+	// FirstPushed is zero unless a repeated push has advanced Pushed.
+	FirstPushed time.Time
 }
+
+// Arrived returns when the manifest was first pushed to its repository.
+func (m *Manifest) Arrived() time.Time { return cmp.Or(m.FirstPushed, m.Pushed) }
 
 // ManifestAttr is the metadata of a manifest. It is stored as JSON in the manifest's record, in the
 // attribute AttrManifest.
@@ -108,6 +116,21 @@ type ManifestAttr struct {
 	Pushed *time.Time      `json:"p,omitempty"`
 	Origin string          `json:"o,omitempty"`
 	Absent []digest.Digest `json:"x,omitempty"`
+	// FirstPushed keeps the record's Mtime from before the first repeated push, unless Pushed is set.
+	FirstPushed time.Time `json:"f,omitzero"`
+}
+
+// RenewedAttrs returns the attributes for a version of a manifest's record with a later Mtime.
+func RenewedAttrs(old *format.Record) (map[string][]byte, error) {
+	var a ManifestAttr
+	if err := decodeAttr(old, &a); err != nil || a.Pushed != nil || !a.FirstPushed.IsZero() {
+		return old.Attrs, err
+	}
+	a.FirstPushed = old.Mtime.Time().UTC()
+	attr, err := json.Marshal(a)
+	attrs := maps.Clone(old.Attrs)
+	attrs[AttrManifest] = attr
+	return attrs, err
 }
 
 // DescribeManifest decodes the metadata in a manifest's record. It does not read the manifest's
@@ -126,7 +149,7 @@ func DescribeManifest(d digest.Digest, rec *format.Record) (*Manifest, error) {
 	}
 	return &Manifest{
 		Digest: d, MediaType: a.MediaType, ArtifactType: a.ArtifactType, Subject: a.Subject,
-		Size: rec.Size(), Pushed: pushed, By: a.By, Origin: a.Origin, Absent: a.Absent,
+		Size: rec.Size(), Pushed: pushed, By: a.By, Origin: a.Origin, Absent: a.Absent, FirstPushed: a.FirstPushed,
 	}, nil
 }
 

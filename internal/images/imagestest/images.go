@@ -193,6 +193,7 @@ func RequireComplete(t testing.TB, s *images.Store, repository string, want *db.
 	require.Equal(t, want.MediaType, got.MediaType)
 	require.Equal(t, want.By, got.By)
 	require.WithinDuration(t, want.Pushed, got.Pushed, time.Millisecond, "when it was pushed")
+	require.WithinDuration(t, want.Arrived(), got.Arrived(), time.Millisecond, "when it was first pushed")
 	doc, err := s.DB().ParseManifest(got.Content, got.MediaType)
 	require.NoError(t, err)
 	for _, r := range doc.References {

@@ -359,8 +359,7 @@ func (p *plan) execute(ctx context.Context, pushes []push) error {
 }
 
 // write pushes a manifest. Under IfAccepted, it skips one that the destination has and that gets no
-// tag. The push would renew its push time, so a served image that predates the registry's first
-// scan would suddenly need a scan.
+// tag, because a request that had to wait has already copied it.
 func (p *plan) write(ctx context.Context, next push) error {
 	if p.IfAccepted && next.tag == "" {
 		_, err := p.store.Manifest(ctx, p.Destination.Repository, next.manifest.Digest)

@@ -38,11 +38,6 @@ func (p *plan) verdict(ctx context.Context) (pullrules.Violation, error) {
 	if err != nil {
 		return pullrules.Violation{}, err
 	}
-	if p.IfAccepted {
-		// Setting the tag can renew the push time, after which the image no longer predates the
-		// registry's first scan.
-		m.Pushed = time.Now()
-	}
 	pull := pullrules.Pull{Repository: to.Repository, Tag: to.Tag, Manifest: m, Within: pullrules.Notice}
 	for _, rule := range p.store.Rules().PullRules(to.Repository) {
 		pull.Within = max(pull.Within, rule.Grace)

@@ -101,9 +101,9 @@ func onlyUnscanned(failures []failure) (unscanned []digest.Digest) {
 
 // platform is a single-platform container image whose scan result must be checked.
 type platform struct {
-	digest digest.Digest
-	pushed time.Time
-	name   string // such as "linux/arm64"; "" unless the image is checked as a part of an index
+	digest  digest.Digest
+	arrived time.Time
+	name    string // such as "linux/arm64"; "" unless the image is checked as a part of an index
 }
 
 // noun returns the phrase that names the image in a message, such as "its linux/arm64 image".
@@ -151,7 +151,7 @@ func (c *Checker) walk(ctx context.Context, repository string, m *images.Manifes
 	seen := make(map[listing]bool)
 	var visit func(m *images.Manifest, name string, depth int) error
 	visit = func(m *images.Manifest, name string, depth int) error {
-		f(platform{m.Digest, m.Pushed, name}, m)
+		f(platform{m.Digest, m.Arrived(), name}, m)
 		if !db.IsIndex(m.MediaType) {
 			return nil
 		}
@@ -194,7 +194,7 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 		switch began, err := k.scans.Began(ctx); {
 		case err != nil:
 			return failure{err: err}, true
-		case predatesScans(p.pushed, began) && !k.rule.RequireScan:
+		case predatesScans(p.arrived, began) && !k.rule.RequireScan:
 			return failure{}, false
 		}
 		f = k.needsScan(p, result, "has not been scanned yet")
@@ -273,10 +273,10 @@ func (k *check) checkFindings(ctx context.Context, p platform, result scans.Resu
 	return f, len(ids) > 0
 }
 
-// predatesScans reports whether an image was pushed before began, the time of the registry's first
+// predatesScans reports whether an image arrived before began, the time of the registry's first
 // scan. A zero began means that nothing has been scanned yet, so every image qualifies. Such an
 // image is accepted without a scan result if the rule has RequireScan turned off.
-func predatesScans(pushed, began time.Time) bool { return began.IsZero() || pushed.Before(began) }
+func predatesScans(arrived, began time.Time) bool { return began.IsZero() || arrived.Before(began) }
 
 // vulnerabilities returns the fixable findings of a scan, the most severe first.
 func (k *check) vulnerabilities(ctx context.Context, d digest.Digest, result scans.Result) ([]vulnerability, error) {

@@ -260,6 +260,12 @@ func TestUnsupportedSystemIsRefusedUnlessTheImageIsOlder(t *testing.T) {
 		require.Empty(t, f.verdict(report(f.image(), support)), support)
 	}
 
+	again := f.put(old.Content)
+	require.True(t, again.Pushed.After(recent.Pushed))
+	require.Empty(t, f.verdict(again), "a repeated push must not stop an image that runs")
+	require.Empty(t, f.verdict(f.index(f.put(old.Content))))
+	require.Len(t, tolerated(), 1)
+
 	both := f.index(old, recent)
 	require.Contains(t, f.verdict(both), reason)
 	f.rule.Exceptions = []policy.Exception{{ID: string(both.Digest), Until: time.Now().Add(day)}}

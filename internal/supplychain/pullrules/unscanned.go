@@ -201,7 +201,7 @@ func (c *Checker) unscannedAmong(ctx context.Context, repository string, digests
 		case err != nil:
 			return nil, false, err
 		case isImage(m) && !slices.ContainsFunc(m.Document().Layers, scans.IsEROFS): // No scan would help.
-			list = append(list, unscannedImage{d, m.Pushed, predatesScans(m.Pushed, began)})
+			list = append(list, unscannedImage{d, m.Pushed, predatesScans(m.Arrived(), began)})
 		}
 	}
 	return list, complete, nil

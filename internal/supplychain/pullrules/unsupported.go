@@ -29,7 +29,7 @@ func (k *check) checkSystem(ctx context.Context, p platform, result scans.Result
 		system = "the system " + name
 	}
 	f.reason = p.noun() + " has " + system + ", which the scanner does not support, so its system packages were not checked"
-	return f, !predatesScans(p.pushed, began)
+	return f, !predatesScans(p.arrived, began)
 }
 
 // Unsupported lists up to MaxUnscanned images with an unsupported system that an enforced rule
@@ -90,7 +90,7 @@ func (c *Checker) toleratedIn(ctx context.Context, r images.RepositorySummary) (
 		case errors.Is(err, images.ErrManifestUnknown):
 		case err != nil:
 			return nil, err
-		case predatesScans(m.Pushed, began):
+		case predatesScans(m.Arrived(), began):
 			tolerated = append(tolerated, d)
 		}
 	}
