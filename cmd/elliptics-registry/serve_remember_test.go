@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -147,22 +148,40 @@ func TestEmptiedCacheThatHadBlocksIsRefused(t *testing.T) {
 	serveAndEmpty(func() {})
 }
 
+func TestCacheOnGroupsWithOnlyABlockStartsAgain(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	file := clitest.ConfigWith(t, clitest.NodesOf(ellipticstest.Start(t, 1)), "mirror: {only: true, registries: [{name: example.com, url: 'http://127.0.0.1:1'}]}")
+	clitest.MustRun(t, "mirror", "block", "example.com/app:bad", "--config", file)
+	home := t.TempDir()
+	for range 2 {
+		serveUntilMarked(t, home, file)
+	}
+}
+
+// serveUntilMarked runs a registry until it has remembered its store below home.
+func serveUntilMarked(t *testing.T, home, file string) {
+	p := clitest.StartProgram(t, []string{"HOME=" + home}, "serve", "--listen", "0", "--config", file)
+	p.NextLine("stop with")
+	clitest.Await(t, "the marker file", func() bool {
+		markers, err := filepath.Glob(filepath.Join(home, ".local", "state", "elliptics-registry", "config-*"))
+		return err == nil && len(markers) > 0
+	})
+	p.Stop()
+}
+
 func TestEmptiedGroupsAreRefused(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	used, empty := ellipticstest.Start(t, 1, 2, 3), ellipticstest.Start(t, 1, 2, 3)
 	users := filetest.Temp(t, "htpasswd", clitest.UsersWith(t, clitest.WorldPassword, "anna"))
-	file := filepath.Join(t.TempDir(), "config.yml")
-	env, args := []string{"HOME=" + t.TempDir()}, []string{"serve", "--listen", "0", "--config", file}
+	file, home := filepath.Join(t.TempDir(), "config.yml"), t.TempDir()
+	env, args := []string{"HOME=" + home}, []string{"serve", "--listen", "0", "--config", file}
 	use := func(nodes ...string) {
 		const text = "version: 0.1\nstorage: {elliptics: {nodes: %q, groups: [1, 2, 3], nodeflags: [no_route_list]}}\nauth: {htpasswd: {realm: r, path: %s}}\n"
 		filetest.Write(t, file, fmt.Sprintf(text, strings.Join(nodes, " "), users))
 	}
-	starts := func() {
-		p := clitest.StartProgram(t, env, args...)
-		p.NextLine("stop with")
-		p.Stop()
-	}
+	starts := func() { serveUntilMarked(t, home, file) }
 	use(used.Remotes()...)
 	starts()
 
@@ -204,4 +223,25 @@ func TestNewStoreOnSeveralGroupsNeedsTheKey(t *testing.T) {
 	existing := clitest.StartProgram(t, nil, "serve", "--listen", "0", "--config", file)
 	existing.NextLine("stop with")
 	existing.Stop()
+}
+
+func TestNewStoreNeedsTheKeyIfItsNodeStartsLate(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	node := ellipticstest.StartNodes(t, []uint32{1, 2, 3})
+	node.Stop(0)
+	serve := clitest.Program(t, nil, "serve", "--listen", "0", "--config", clitest.ConfigWith(t, clitest.NodesOf(node)))
+	stderr, err := serve.StderrPipe()
+	require.NoError(t, err)
+	require.NoError(t, serve.Start())
+	var lines []string
+	for log := bufio.NewScanner(stderr); log.Scan(); {
+		lines = append(lines, log.Text())
+		require.NotContains(t, log.Text(), "the storage cannot be reached", "the registry has started without the check")
+		if strings.Contains(log.Text(), "waits for its Elliptics groups") {
+			node.Restart(0)
+		}
+	}
+	require.Equal(t, cli.StatusUsage, clitest.ExitStatus(t, serve.Wait()), lines)
+	require.Contains(t, strings.Join(lines, "\n"), `"groups: [1, 2, 3]" for a copy in each`)
 }

@@ -79,6 +79,9 @@ func (s Survey) IsEmpty(groups int) bool {
 	return !s.HasStore && s.empty > groups/2 && !mayMissRecords
 }
 
+// IsSilent reports whether no group has answered.
+func (s Survey) IsSilent() bool { return !s.HasStore && s.empty == 0 }
+
 // findStore returns nil if a group has a store, and elliptics.ErrNotFound if none of its connected
 // nodes has. It asks every node, because records may not have moved to their owners yet.
 func findStore(ctx context.Context, client *elliptics.Client, group uint32, namespace string, storeKeys []string) error {

@@ -17,11 +17,11 @@ import (
 // connectTimeout limits how long one attempt waits for connections.
 const connectTimeout = 2 * time.Second
 
-// storeKeys name the records of which a store has at least one, once it has had images, logins, or
-// the files of the storage driver. No command that only reads creates them.
-var storeKeys = []string{db.CatalogList, exposure.MarkerKey, format.DirKey("/")}
+// storeKeys name the records of which a store has at least one, once it has had images, logins,
+// blocks, or the files of the storage driver. No command that only reads creates them.
+var storeKeys = []string{db.CatalogList, exposure.MarkerKey, db.BlocksList, format.DirKey("/")}
 
-// GroupsHoldStore reports whether one of the configured groups shows images or logins.
+// GroupsHoldStore reports whether one of the configured groups shows a store.
 func GroupsHoldStore(ctx context.Context, client *elliptics.Client, p *config.Parameters) bool {
 	return groupcheck.SurveyGroups(ctx, client, p, storeKeys).HasStore
 }
@@ -31,7 +31,7 @@ func CheckDefaultGroups(ctx context.Context, client *elliptics.Client, s *config
 	if !s.OmitsGroups() {
 		return nil
 	}
-	return checkDefaultGroups(groupcheck.SurveyGroups(ctx, client, &s.Storage, storeKeys))
+	return checkDefaultGroups(groupcheck.AwaitSurvey(ctx, client, &s.Storage, storeKeys, connectTimeout))
 }
 
 func checkDefaultGroups(s groupcheck.Survey) error {
@@ -77,7 +77,7 @@ func (l *Loader) judge(s groupcheck.Survey) error {
 	if err := checkDefaultGroups(s); err != nil {
 		return err
 	}
-	if !isEmpty && len(p.Nodes) > 1 {
+	if s.IsSilent() || !isEmpty && len(p.Nodes) > 1 {
 		return fmt.Errorf("%w: start their nodes, or set storage.elliptics.groups", errNoGroups)
 	}
 	return nil
