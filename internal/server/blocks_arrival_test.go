@@ -148,6 +148,8 @@ func TestModelOfArrivals(t *testing.T) {
 		a.target = a.build("ab", "app", true)
 		a.arrive(byPush, a.target)
 		a.arrive(byCache, a.build("abc", "app", true))
+		descendant := a.build("abc", "app", false)
+		a.arrive(byPush, descendant)
 		unwanted := a.build("x", "app", false)
 		a.arrive(byPush, new(*unwanted)) // "mirror block" spares this copy.
 		a.arrive(byCache, unwanted)
@@ -167,6 +169,9 @@ func TestModelOfArrivals(t *testing.T) {
 		require.NoError(t, commands.Wait())
 		for _, machine := range a.machines {
 			requireSoon(t, func() bool { return statusOf(machine, a.target) == http.StatusForbidden }, "a machine ignores the block")
+			if a.builtOn { // The descendants have an entry of their own.
+				requireSoon(t, func() bool { return statusOf(machine, descendant) == http.StatusForbidden }, "a machine serves a descendant")
+			}
 		}
 		a.arriveInEveryWay()
 		a.arrive(oneOf(a.random, waysOfArrival...), a.build("ab", "variant", false))

@@ -97,6 +97,7 @@ func TestPagesShowTheForecastOfVisibleRepositories(t *testing.T) {
 	require.Regexp(t, `(?s)Later, retention may delete 1 tag .*unless it is pulled.*:young`, page)
 
 	s.people.viewer = access.Viewer{Name: "bob", May: func(_, repository string) bool { return repository == "shop/web" }}
+	s.view("/ui/space", new(SpacePage)) // Unlike the page, its JSON waits for the report.
 	page = s.expect(http.StatusOK, "/ui/space")
 	require.Regexp(t, `(?s)Retention deletes 1 tag .*unless it is pulled.*:young`, page)
 	require.NotContains(t, page, "secret")
