@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"io/fs"
+	"sync"
 
 	storagedriver "github.com/distribution/distribution/v3/registry/storage/driver"
 
@@ -32,15 +34,24 @@ func (d *Driver) ReadSeeker(ctx context.Context, path string) (io.ReadSeekCloser
 	return &seeker{ctx: ctx, file: f}, nil
 }
 
-// seeker fetches no content before its first Read.
+// seeker fetches no content before its first Read. It has a lock because http.ServeContent reads
+// several ranges in a goroutine that can outlive an aborted request, and so its Close.
 type seeker struct {
-	ctx    context.Context
-	file   *driverfs.File
-	offset int64
-	reader io.ReadCloser // nil until the first Read after a Seek
+	ctx  context.Context
+	file *driverfs.File
+
+	mu       sync.Mutex
+	offset   int64
+	reader   io.ReadCloser // nil until the first Read after a Seek
+	isClosed bool
 }
 
 func (s *seeker) Read(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isClosed {
+		return 0, fs.ErrClosed
+	}
 	if s.reader == nil {
 		s.reader = s.file.Reader(s.ctx, s.offset, -1)
 	}
@@ -50,6 +61,8 @@ func (s *seeker) Read(p []byte) (int, error) {
 }
 
 func (s *seeker) Seek(offset int64, whence int) (int64, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	switch whence {
 	case io.SeekCurrent:
 		offset += s.offset
@@ -63,10 +76,17 @@ func (s *seeker) Seek(offset int64, whence int) (int64, error) {
 		return offset, nil
 	}
 	s.offset = offset
-	return offset, s.Close()
+	return offset, s.closeReader()
 }
 
 func (s *seeker) Close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.isClosed = true
+	return s.closeReader()
+}
+
+func (s *seeker) closeReader() error {
 	reader := s.reader
 	if reader == nil {
 		return nil
