@@ -153,32 +153,28 @@ func (c *conn) sendAll(ctx context.Context, requests []outgoing, timeout time.Du
 		return
 	}
 	defer c.budget.Release(total)
+	now := time.Now()
+	c.mu.Lock()
+	if c.err != nil || c.pending == nil {
+		err := c.err
+		c.mu.Unlock()
+		failed(lostError(err))
+		return
+	}
 	var one [1]*call
 	calls := one[:0]
 	for _, r := range requests {
+		// Progress is credited by these numbers, so they must have the order of the queue.
 		r.header.Trans = c.remote.client.trans.Add(1)
 		r.header.Size = dataSize(r.data)
 		if r.attr != nil {
 			r.header.Size += wire.IOAttrSize
 		}
-		calls = append(calls, c.remote.client.newCall(&r.header, r.attr, r.data, min(r.cost(), limit), timeout))
-	}
-	now := time.Now()
-	c.mu.Lock()
-	isClosed := c.err != nil || c.pending == nil
-	if isClosed {
-		err := c.err
-		c.mu.Unlock()
-		for _, p := range calls {
-			p.timer.Stop()
-		}
-		failed(lostError(err))
-		return
-	}
-	for _, p := range calls {
+		p := c.remote.client.newCall(&r.header, r.attr, r.data, min(r.cost(), limit), timeout)
 		p.burst = c.joinBurst(p.trans, now)
 		p.progressed = now
 		c.pending[p.trans] = p
+		calls = append(calls, p)
 	}
 	c.queue = append(c.queue, calls...)
 	c.waiting += total

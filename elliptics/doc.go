@@ -91,8 +91,10 @@
 //
 // Config.WaitTimeout bounds the time without progress, not the whole operation. A request on a slow
 // link therefore takes as long as it needs, and if three groups all hang, a read waits out the
-// timeout three times. Use the context to bound the whole operation. Config.CheckTimeout determines
-// how soon the client detects a frozen server or a new one.
+// timeout three times. Use the context to bound the whole operation. A write whose payload is
+// already being sent returns only when that ends, because the connection's other requests would
+// otherwise fail. Config.CheckTimeout determines how soon the client detects a frozen server or a
+// new one.
 //
 // # Differences from the C++ library
 //

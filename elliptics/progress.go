@@ -34,7 +34,6 @@ func (c *conn) joinBurst(trans uint64, now time.Time) uint64 {
 	if now.Sub(c.burst.began) > burstTime {
 		c.burst = period{now, trans}
 	}
-	c.burst.first = min(c.burst.first, trans)
 	return c.burst.first
 }
 
