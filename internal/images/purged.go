@@ -82,6 +82,28 @@ func (s *Store) ListPurge(ctx context.Context, tombstone *format.Record) error {
 	return s.records.Append(ctx, db.PurgedList, format.Add(tombstone.Name, s.records.Now()))
 }
 
+// FinishForPurge is like Finish, but also repeats the removals from the lists that appear to be
+// done. An interruption can leave a deleted attached tag listed, or a removal in only one group,
+// which later reads may miss. Garbage collection does not finish the deletion of a purged manifest.
+func (p *ManifestPermit) FinishForPurge(ctx context.Context, rec *format.Record) error {
+	if err := p.Finish(ctx, rec); err != nil {
+		return err
+	}
+	s, repository, d := p.gate.store, p.manifest.Repository, p.manifest.Digest
+	tags, err := s.ReadTags(ctx, repository, AttachedTags(d))
+	if err != nil {
+		return err
+	}
+	for _, t := range tags {
+		if _, wasDeleted := t.DeletedWith(d, rec); wasDeleted {
+			if err := s.unlistTag(ctx, repository, t.Name, t.Record.Timestamp); err != nil {
+				return err
+			}
+		}
+	}
+	return s.unlist(ctx, repository, d, rec, p.gate.actor.Name)
+}
+
 // ListEarlierPurges completes the list of purged content (db.PurgedList) with the purges of earlier
 // releases, which did not maintain the list. It reads all records to find these purges. After one
 // call has succeeded for a store, later calls do nothing.

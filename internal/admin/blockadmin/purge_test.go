@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/opencontainers/go-digest"
@@ -243,14 +244,22 @@ func TestModelOfPurgedBlocks(t *testing.T) {
 			_, _, _ = h.purge(block, builtOn, purge.Blocked{}, 1+h.random.Int64N(int64(30*len(previewed)*len(h.Groups.Order))))
 		}
 		plan, done, err := h.purge(block, builtOn, purge.Blocked{}, 0)
+		// If a kill has removed a repository from the catalog in only one group, two reads can
+		// disagree. The command then reports the repository as unsearched, and asks to be repeated.
+		for i := 0; i < 10 && err == nil && hasUnsearched(plan) && len(h.Groups.Order) > 1; i++ {
+			plan, done, err = h.purge(block, builtOn, purge.Blocked{}, 0)
+		}
 		require.NoError(t, err)
+		require.False(t, hasUnsearched(plan), plan.Problems)
 		require.Empty(t, done.Registry.Remaining)
 		require.Equal(t, h.kept > 0, len(plan.Kept) > 0)
 		h.requireTruth()
-		for _, f := range h.Fsck(false) { // In rare cases, a kill leaves a name in the catalog.
-			require.Equal(t, "empty repository", f.Problem, f)
-		}
+		require.Empty(t, h.Fsck(false))
 	})
+}
+
+func hasUnsearched(plan *blockadmin.PurgePlan) bool {
+	return slices.ContainsFunc(plan.Problems, func(problem string) bool { return strings.Contains(problem, "can be searched") })
 }
 
 // requireTruth checks that exactly the other manifests and their blobs are stored, and that garbage

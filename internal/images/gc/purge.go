@@ -180,10 +180,13 @@ func (p *purge) eraseManifest(ctx context.Context, d digest.Digest, rec *format.
 	if err != nil {
 		return err
 	}
-	if db.Restorable(rec) {
-		err = image.Finish(ctx, rec)
-	} else {
+	switch {
+	case !db.Restorable(rec):
 		err = deleteIt(ctx, image, d, rec)
+	case p.mode == purging:
+		err = image.FinishForPurge(ctx, rec)
+	default:
+		err = image.Finish(ctx, rec)
 	}
 	if err != nil && !errors.Is(err, images.ErrManifestUnknown) {
 		return err

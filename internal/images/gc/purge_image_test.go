@@ -2,6 +2,9 @@ package gc_test
 
 import (
 	"bytes"
+	"context"
+	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -15,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 )
 
@@ -78,6 +82,54 @@ func TestKilledPurgeIsFinishedByTheNext(t *testing.T) {
 		require.Empty(t, done.Remaining, "after %d operations", at)
 		requireAllPurged(t, a, all)
 	}
+}
+
+// The first purge fails at one list, either in all groups or in all but one.
+func TestRepeatedPurgeEmptiesTheLists(t *testing.T) {
+	for _, list := range []string{db.ManifestsList("r"), db.TagsList("r")} {
+		for _, reached := range []uint32{0, 1, 2, 3} {
+			t.Run(fmt.Sprint(list, " reaches group ", reached), func(t *testing.T) {
+				a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
+				image := imagestest.PutImage(t, a.Store, "r", 1)
+				imagestest.Sign(t, a.Store, "r", image, ".sig", 2)
+				require.NoError(t, a.Records().Close())
+
+				failing := a.Another(failingList{a.Groups, list, reached})
+				_, err := operatorPurge(t, failing, image)
+				require.ErrorContains(t, err, "killed")
+				require.NoError(t, failing.Records().Close())
+				repeating := a.Another(a.Groups)
+				_, err = operatorPurge(t, repeating, image)
+				require.NoError(t, err)
+				require.NoError(t, repeating.Records().Close())
+
+				for _, stopped := range a.Groups.Order {
+					a.Groups.Stop(stopped)
+					reader := a.Another(a.Groups)
+					for _, name := range []string{list, db.CatalogList} {
+						l, err := reader.Records().List(t.Context(), name)
+						require.NoError(t, err)
+						require.Zero(t, l.Len(), "%s without group %d", name, stopped)
+					}
+					a.Groups.Start(stopped)
+				}
+			})
+		}
+	}
+}
+
+// failingList lets the writes to one list reach only one group, or none if that is 0.
+type failingList struct {
+	*imagestest.MemStore
+	list    string
+	reached uint32
+}
+
+func (s failingList) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
+	if key == s.list && group != s.reached {
+		return errors.New("killed")
+	}
+	return s.MemStore.Write(ctx, group, key, w)
 }
 
 func TestPurgeKeepsWhatOthersHold(t *testing.T) {
