@@ -264,7 +264,8 @@ func (s *fileSearch) searchLayers(ctx context.Context) error {
 			return err
 		})
 		found.diffID = scanned.DiffID
-		if matches > 0 || scanned.DiffID == s.content.hash { // An artifact's layer can be the file itself.
+		isTheFile := scanned.DiffID == s.content.hash && !isEmpty(scanned) // as in an artifact
+		if matches > 0 || isTheFile {
 			p.Layers = append(p.Layers, found)
 		}
 		if matches > maxPaths {

@@ -243,3 +243,15 @@ func TestRepetitionFindsALaterCopyOfALayer(t *testing.T) {
 	f.Groups.Lose(t, db.BlobKey(leak.digest()))
 	require.Equal(t, []digest.Digest{leak.digest(), leak.compressed().digest()}, block())
 }
+
+func TestFileNeverBlocksAnEmptyLayer(t *testing.T) {
+	for _, content := range []string{"{}", string(make([]byte, 1024)), string(make([]byte, 2048))} {
+		f := newFixture(t)
+		leak, empty := layerOf("config.json", content), layer{[]byte(content), digest.FromString(content)}
+		f.push("app", "1", leak)
+		f.push("app", "artifact", empty, empty.compressed())
+		plan, err := f.planFile("app:1", "config.json")
+		require.NoError(t, err)
+		require.Equal(t, []digest.Digest{leak.digest()}, layersOf(plan))
+	}
+}

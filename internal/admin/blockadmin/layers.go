@@ -58,13 +58,16 @@ func (o Operator) findLayer(ctx context.Context, p *Plan, d digest.Digest) (*Lay
 			p.Problems = append(p.Problems, fmt.Sprintf("recompressed copies of the layer are not refused, because it cannot be read: %v", err))
 		case err != nil:
 			return nil, err
-		case denylist.IsEmptyLayer(scanned.DiffID), scanned.IsEmpty:
+		case isEmpty(scanned):
 			return nil, empty
 		}
 		return &Layer{Digest: d, diffID: scanned.DiffID}, nil
 	}
 	return nil, nil
 }
+
+// isEmpty reports whether unrelated images share a layer's content, so that it cannot be blocked.
+func isEmpty(layer rootfs.Scanned) bool { return layer.IsEmpty || denylist.IsEmptyLayer(layer.DiffID) }
 
 // planLayers completes the plan of a block of p.Layers. It keeps the layers of an earlier block
 // with the same name, and adds the recompressed copies.
