@@ -59,8 +59,8 @@ func CheckReason(reason string) error {
 }
 
 // Block adds an entry to the denylist of all registries that use this storage. It replaces any
-// entry for the same image, but keeps its parts, except for denylist.Incomplete. If the image is an
-// index that is stored in this registry, the index's children are added to Parts.
+// entry for the same image, but keeps its parts, except for those that mark it as incomplete. If
+// the image is an index that is stored in this registry, the index's children are added to Parts.
 func (s *Store) Block(ctx context.Context, b denylist.Entry) error {
 	if err := CheckReason(b.Reason); err != nil {
 		return err
@@ -86,8 +86,12 @@ func (s *Store) Block(ctx context.Context, b denylist.Entry) error {
 	if _, fits := fitBlock(list, list.Len(), &b, entries); !fits {
 		return ErrTooManyBlocks
 	}
-	if mark := b.Image + partOf + string(denylist.Incomplete); list.Has(mark) && !b.IsIncomplete() {
-		entries = append(entries, format.Drop(mark, ts))
+	prefix := b.Image + partOf
+	for e := range list.All() {
+		part, isOwn := strings.CutPrefix(e.Name, prefix)
+		if isOwn && denylist.MarksIncomplete(digest.Digest(part)) && !slices.Contains(b.Parts, digest.Digest(part)) {
+			entries = append(entries, format.Drop(e.Name, ts))
+		}
 	}
 	return errors.Join(partsErr, s.changeDenylist(ctx, db.BlocksList, entries))
 }

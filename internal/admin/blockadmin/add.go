@@ -42,6 +42,8 @@ type Plan struct {
 	named              images.ImageRef
 	blocks             []denylist.Entry // of the image, and then of its descendants
 	refusesLaterBuilds bool
+	search             string         // the denylist.SearchID of PlanFile, or ""
+	gaps               []denylist.Gap // of that search
 }
 
 // Image is a stored manifest that a block covers.

@@ -89,10 +89,14 @@ func (o Operator) PlanFile(ctx context.Context, request FileRequest, progress *P
 	if image.Repository == "" {
 		return nil, invalidf("a file needs the image's repository; give REPOSITORY:TAG or REPOSITORY@DIGEST")
 	}
-	p := &Plan{Images: []Image{}}
+	name := path.Clean("/" + request.Path)
+	p := &Plan{Images: []Image{}, search: denylist.SearchID(image.Repository, name)}
 	s := &fileSearch{Operator: o, plan: p, repository: image.Repository, progress: progress, mustExist: make(map[digest.Digest]bool)}
 	if err := s.listLayers(ctx); err != nil {
 		return nil, err
+	}
+	if len(p.Problems) > 0 {
+		p.addGap("")
 	}
 	own, err := s.layersOf(ctx, image.Digest)
 	if err != nil {
@@ -101,7 +105,7 @@ func (o Operator) PlanFile(ctx context.Context, request FileRequest, progress *P
 	for _, layer := range slices.Concat(own, s.layers) {
 		progress.Total.Add(layer.Size)
 	}
-	source, err := s.readFile(ctx, own, path.Clean("/"+request.Path))
+	source, err := s.readFile(ctx, own, name)
 	if err != nil {
 		return nil, err
 	}
@@ -278,8 +282,10 @@ func (s *fileSearch) searchLayers(ctx context.Context) error {
 		case errors.Is(err, images.ErrBlobUnknown) && !s.mustExist[layer.Digest]:
 		case err != nil:
 			p.Problems = append(p.Problems, fmt.Sprintf("the layer %s was not searched: %v", layer.Digest, err))
+			p.addGap(layer.Digest)
 		case isOpaque:
 			p.Problems = append(p.Problems, fmt.Sprintf("the layer %s was not searched, because it is encrypted or in the EROFS format", layer.Digest))
+			p.addGap(layer.Digest)
 		}
 	}
 	return nil

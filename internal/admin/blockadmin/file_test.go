@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/blockadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/purge"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
@@ -254,4 +255,62 @@ func TestFileNeverBlocksAnEmptyLayer(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []digest.Digest{leak.digest()}, layersOf(plan))
 	}
+}
+
+// blockFile blocks a file, and returns the block's name.
+func (f fixture) blockFile(image, path string) digest.Digest {
+	plan, err := f.planFile(image, path)
+	require.NoError(f.T, err)
+	_, err = f.operator().Apply(f.T.Context(), plan, "INC-18", true)
+	require.NoError(f.T, err)
+	return plan.Digest
+}
+
+// blockAndPurge returns the problems of the purge.
+func (f fixture) blockAndPurge(d digest.Digest) string {
+	_, err := f.operator().Add(f.T.Context(), blockadmin.Request{Image: string(d), Reason: "INC-18", Yes: true})
+	require.NoError(f.T, err)
+	plan, _, err := f.purge(d, false, purge.Blocked{}, 0)
+	require.NoError(f.T, err)
+	return strings.Join(plan.Problems, "; ")
+}
+
+func TestOnlyTheSameSearchClosesItsGap(t *testing.T) {
+	f := newFixture(t)
+	leak, lost := layerOf(".env", password, "key", "1234"), layerOf("copy", password)
+	f.push("app", "1", leak)
+	f.push("other", "1", leak)
+	f.push("other", "2", lost)
+	f.Groups.Lose(t, db.BlobKey(lost.digest()))
+	isIncomplete := func() bool {
+		block, err := f.operator().FindBlock(t.Context(), string(leak.digest()))
+		require.NoError(t, err)
+		return block.IsIncomplete()
+	}
+	f.blockFile("app:1", ".env")
+	require.False(t, isIncomplete())
+	f.blockFile("other:1", ".env")
+	require.True(t, isIncomplete(), "the earlier search hides the gap")
+	plan, err := f.operator().Add(t.Context(), blockadmin.Request{Image: string(leak.digest()), Reason: "INC-18", Yes: true})
+	require.NoError(t, err)
+	require.Regexp(t, lost.digest(), plan.Problems)
+
+	imagestest.PutBlob(t, f.Store, "other", lost.blob)
+	f.blockFile("app:1", ".env")
+	f.blockFile("other:1", "key")
+	require.True(t, isIncomplete(), "another search closes the gap")
+	f.blockFile("other:1", "/.env")
+	require.False(t, isIncomplete())
+}
+
+func TestRemovalOfAnUnreadableLayerClosesItsGap(t *testing.T) {
+	f := newFixture(t)
+	cut := layerOf("cut", strings.Repeat("x", 5000)).compressed()
+	cut.blob = cut.blob[:len(cut.blob)/2]
+	f.push("app", "1", layerOf(".env", password))
+	f.push("app", "2", cut)
+	block := f.blockFile("app:1", ".env")
+	require.Contains(t, f.blockAndPurge(block), cut.digest())
+	f.blockAndPurge(cut.digest())
+	require.Empty(t, f.blockAndPurge(block))
 }

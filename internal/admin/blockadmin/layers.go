@@ -90,6 +90,16 @@ func (o Operator) planLayers(ctx context.Context, p *Plan, stored *denylist.List
 	entry := blockOfLayers(p.layerDigests(), diffIDs)
 	entry.Image = denylist.ImageName(p.Digest)
 	entry.Parts = append(entry.Parts, denylist.Incomplete)
+	gaps, err := o.openGaps(ctx, p, earlier)
+	if err != nil {
+		return err
+	}
+	if len(gaps) > 0 {
+		p.Problems = append(p.Problems, explainGaps(p.Digest, gaps))
+	}
+	for _, gap := range slices.Concat(gaps, p.gaps) {
+		entry.Parts = append(entry.Parts, gap.Part())
+	}
 	if err := o.fitManifests(ctx, p, entry, coverage.Images); err != nil {
 		return err
 	}

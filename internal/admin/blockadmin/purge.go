@@ -71,7 +71,10 @@ func (o Operator) PlanPurge(ctx context.Context, block denylist.Entry, builtOn b
 	p := &purgePlanner{Operator: o, kept: make(map[db.Object]string), isDescendant: make(map[db.Object]bool)}
 	p.plan.Block = block
 	p.plan.Problems = coverage.Problems
-	if block.IsIncomplete() {
+	switch gaps := block.Gaps(); {
+	case len(gaps) > 0:
+		p.plan.Problems = append(p.plan.Problems, explainGaps(block.Named(), gaps))
+	case block.IsIncomplete():
 		p.plan.Problems = append(p.plan.Problems, `the block is incomplete, so it may miss some copies; repeat "block add" before you purge the evidence`)
 	}
 	p.plan.Block.Parts = slices.Clone(block.Parts)

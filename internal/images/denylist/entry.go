@@ -127,8 +127,8 @@ func (e *Entry) Digests() []digest.Digest {
 // Like a fingerprint, it has the form of a digest, so that backups and earlier versions keep it.
 const Incomplete digest.Digest = "incomplete-v1:00000000000000000000000000000000"
 
-// IsIncomplete reports whether the entry has the part Incomplete.
-func (e *Entry) IsIncomplete() bool { return slices.Contains(e.Parts, Incomplete) }
+// IsIncomplete reports whether the entry has the part Incomplete, or a Gap.
+func (e *Entry) IsIncomplete() bool { return slices.ContainsFunc(e.Parts, MarksIncomplete) }
 
 // String names what is blocked, for messages.
 func (e *Entry) String() string {

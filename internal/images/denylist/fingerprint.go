@@ -55,7 +55,7 @@ var noCommands shortHash
 // isDigest reports whether a part names a manifest or a configuration.
 func isDigest(part digest.Digest) bool {
 	isPrefix := func(prefix string) bool { return strings.HasPrefix(string(part), prefix) }
-	return part != Incomplete && !slices.ContainsFunc([]string{copyPrefix, basePrefix, layerPrefix, diffIDPrefix}, isPrefix)
+	return !MarksIncomplete(part) && !slices.ContainsFunc([]string{copyPrefix, basePrefix, layerPrefix, diffIDPrefix}, isPrefix)
 }
 
 // signatureTypes are parts of the media types of signatures and attestations.
