@@ -2,6 +2,7 @@ package main
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -67,4 +68,57 @@ func TestPurgeOfABlock(t *testing.T) {
 	s.API().Pull("other", string(clean.Digest), clean)
 	s.API().Expect(http.StatusNotFound, "GET", "/v2/other/manifests/deployed", nil)
 	s.Run(0, "fsck")
+}
+
+// The snapshots outlive the images that garbage collection has erased.
+func TestPurgeOfABlockOfErasedImages(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	base, secret := registrytest.Layer("the base"), registrytest.Layer(registrytest.Tar(".env", "password=s3cr3t"))
+	leak, arm := registrytest.ImageFor("amd64", base, secret), registrytest.ImageFor("arm64", registrytest.Layer("another platform"))
+	index, clean := registrytest.Build("1", leak, arm), registrytest.ImageFor("amd64", base)
+	sbom := registrytest.Referrer(index, "application/example", registrytest.Layer("the SBOM"))
+	child := registrytest.ImageFor("amd64", base, secret, registrytest.Layer("more"))
+	ofLeak := slices.Concat([]registrytest.Blob{leak.Blobs[0], sbom.Blobs[1]}, index.Children[2].Blobs)
+	ofArm, ofChild := slices.Concat(arm.Blobs, index.Children[3].Blobs), child.Blobs[:1]
+	const erase = "erase"
+	blockIndex, blockFile := "block add "+string(index.Digest)+" --reason INC-18 --yes", "block add app:1 --file /.env --reason INC-18 --yes"
+	purgeIndex, purgeFile := "purge --blocked "+string(index.Digest)+" --backups --yes", "purge --blocked "+string(secret.Digest)+" --backups --yes"
+	for name, c := range map[string]struct {
+		steps      []string
+		gone, kept []registrytest.Blob
+	}{
+		"erased before the block": {[]string{erase, blockIndex, purgeIndex}, slices.Concat(ofLeak, ofArm), child.Blobs},
+		"with descendants":        {[]string{blockIndex + " --built-on", erase, purgeIndex + " --built-on"}, slices.Concat(ofLeak, ofArm, ofChild, []registrytest.Blob{secret}), nil},
+		"a file":                  {[]string{blockFile, erase, purgeFile}, slices.Concat(ofLeak, ofChild, []registrytest.Blob{secret}), ofArm},
+		"one block after another": {
+			[]string{erase, blockIndex, "block add " + string(child.Digest) + " --reason INC-18 --yes", purgeIndex, "purge --blocked " + string(child.Digest) + " --backups --yes"},
+			slices.Concat(ofLeak, ofArm, ofChild, []registrytest.Blob{secret}), nil,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fake := s3test.NewServer(t)
+			s := clitest.NewBucketSite(t, fake)
+			s.Serve()
+			s.API().Push("app", index, "1")
+			s.API().Push("app", sbom)
+			s.API().Push("other", clean, "clean")
+			s.API().Push("other", child, "child")
+			s.Run(0, "bucket sync")
+			s.Stop()
+			for _, step := range c.steps {
+				if step == erase {
+					s.Run(0, "rm app:1 other:clean other:child")
+					step = "garbage-collect --now"
+				}
+				s.Run(0, step)
+			}
+			for _, blob := range c.gone {
+				require.Empty(t, clitest.BlobObjects(t, fake.Client(t), string(blob.Content)), "%.200q", blob.Content)
+			}
+			for _, blob := range slices.Concat(c.kept, clean.Blobs) {
+				require.NotEmpty(t, clitest.BlobObjects(t, fake.Client(t), string(blob.Content)), "%.200q", blob.Content)
+			}
+		})
+	}
 }

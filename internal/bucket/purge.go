@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
@@ -22,9 +23,10 @@ type Purge struct {
 	// have them any more.
 	Repository string
 	Digest     digest.Digest
-	// Manifests and Blobs replace Repository and Digest for the purge of a block. The manifests
-	// stand for their blobs, and are looked up in every repository of the snapshots.
-	Manifests, Blobs []digest.Digest
+	// Blocks and Content replace Repository and Digest for the purge of a block, which applies to
+	// every repository of the snapshots, and keeps the blobs of their other images.
+	Blocks  []denylist.Entry
+	Content []digest.Digest // see gc.PurgedBlock
 	// Kept lists the platforms and attachments that the registry's purge has kept.
 	Kept []digest.Digest
 	// Gone lists more blobs to delete: those that the registry has just purged from its own storage
@@ -37,7 +39,8 @@ type Purge struct {
 type Purged struct {
 	// Blobs lists the blobs that were deleted from the bucket.
 	Blobs []digest.Digest `json:"blobs"`
-	// Kept lists the blobs that stay, because the registry still has them.
+	// Kept lists the blobs that stay, because the registry still has them or, for a block, because
+	// another image in the snapshots needs them.
 	Kept []digest.Digest `json:"kept"`
 	// Snapshots lists the snapshots that need a deleted blob, and so can no longer be restored in
 	// full.
@@ -64,13 +67,17 @@ func (b *Backup) Purge(ctx context.Context, request Purge) (done Purged, err err
 	}
 	var keys []string
 	var absent []digest.Digest
-	for _, d := range union(selected, request.Gone) {
+	for _, d := range selected.blobs {
 		objects, err := b.bucket.ObjectsOf(ctx, d)
 		if err != nil {
 			return done, err
 		}
 		if len(objects) == 0 {
 			absent = append(absent, d)
+			continue
+		}
+		if selected.isNeeded[d] {
+			done.Kept = append(done.Kept, d)
 			continue
 		}
 		switch kept, err := b.store.KnowsBlob(ctx, d); {
@@ -108,26 +115,23 @@ func (b *Backup) Purge(ctx context.Context, request Purge) (done Purged, err err
 	return done, err
 }
 
+// selection holds the blobs that a Purge concerns.
+type selection struct {
+	blobs    []digest.Digest
+	isNeeded map[digest.Digest]bool // those that stay for another image in the snapshots
+}
+
 // selectBlobs returns the blobs that a request names, or that its manifests have in any snapshot.
-func (b *Backup) selectBlobs(ctx context.Context, h *layout.History, request Purge) ([]digest.Digest, error) {
+func (b *Backup) selectBlobs(ctx context.Context, h *layout.History, request Purge) (selection, error) {
 	if request.Digest == "" {
-		selected := slices.Clone(request.Blobs)
-		manifests := slices.Sorted(slices.Values(request.Manifests))
-		_, err := b.snapshotsWith(ctx, h, func(m *layout.Manifest) bool {
-			_, isSelected := slices.BinarySearch(manifests, m.Digest)
-			if isSelected {
-				selected = append(selected, m.Blobs...)
-			}
-			return isSelected
-		})
-		return selected, err
+		return b.selectBlocked(ctx, h, request)
 	}
 	image, err := b.findImage(ctx, h, request)
-	selected := []digest.Digest{request.Digest}
+	blobs := []digest.Digest{request.Digest}
 	for _, m := range image {
-		selected = append(selected, m.Blobs...)
+		blobs = append(blobs, m.Blobs...)
 	}
-	return selected, err
+	return selection{blobs: union(blobs, request.Gone)}, err
 }
 
 // hasVersions reports whether the bucket has a version of a blob that the registry lacks.

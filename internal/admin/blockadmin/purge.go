@@ -21,6 +21,9 @@ import (
 type PurgePlan struct {
 	// Block is the stored entry, with the copies of its layers that have arrived since.
 	Block denylist.Entry
+	// Descendants is the block of the images that are built on it, if the purge also includes those
+	// that only the bucket has.
+	Descendants *denylist.Entry
 	// Images holds the manifests to remove. Each index precedes its platforms.
 	Images []search.UsedImage
 	// Kept lists the covered manifests that must stay, and the indexes that keep them.
@@ -87,6 +90,13 @@ func (o Operator) PlanPurge(ctx context.Context, block denylist.Entry, builtOn b
 	if !block.IsOfLayers() {
 		if err := p.spareUncertain(ctx, entries, builtOn, stored); err != nil {
 			return nil, err
+		}
+	}
+	if builtOn && len(entries) > 1 {
+		if entries[1].IsIncomplete() { // It may list builds on a clean variant.
+			p.plan.Problems = append(p.plan.Problems, `the block of the descendants is incomplete; repeat "block add" with --built-on`)
+		} else {
+			p.plan.Descendants = &entries[1]
 		}
 	}
 	p.finish()

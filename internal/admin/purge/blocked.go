@@ -8,6 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -47,7 +48,11 @@ func RunBlocked(ctx context.Context, store *images.Store, request Blocked, opt O
 	if opt.Backup == nil || !hasRun {
 		return done, err
 	}
-	purged, bucketErr := fromBucket(ctx, opt, bucket.Purge{Manifests: block.Digests(), Blobs: done.Registry.Content, Gone: done.Registry.Gone, DryRun: request.DryRun})
+	blocks := []denylist.Entry{block}
+	if descendants := request.Plan.Descendants; descendants != nil {
+		blocks = append(blocks, *descendants)
+	}
+	purged, bucketErr := fromBucket(ctx, opt, bucket.Purge{Blocks: blocks, Content: done.Registry.Content, Gone: done.Registry.Gone, DryRun: request.DryRun})
 	done.Bucket = &purged
 	return done, errors.Join(err, bucketErr)
 }

@@ -393,7 +393,7 @@ func printBucketPurged(t *bucketTool, done *bucket.Purged, dryRun bool) {
 		fmt.Fprintf(t.text(), "%s blob %s from the bucket\n", verb, d)
 	}
 	for _, d := range done.Kept {
-		fmt.Fprintf(t.text(), "kept blob %s in the bucket, because the registry still has it\n", d)
+		fmt.Fprintf(t.text(), "kept blob %s in the bucket, because the registry or another image in the snapshots has it\n", d)
 	}
 	for _, name := range done.Snapshots {
 		fmt.Fprintf(t.text(), "snapshot %s loses the images with these blobs\n", name)
