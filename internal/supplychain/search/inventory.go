@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // maxUnindexed limits the cache of the manifests that an inventory adds to the search index.
@@ -86,6 +88,9 @@ func (x *Index) fill(ctx context.Context, in *inventory, list *store.List, wante
 		keys[i] = db.ManifestKey(in.name, d)
 	}
 	err := x.records.EachRecord(ctx, keys, func(i int, rec *format.Record) error {
+		if db.Damaged(rec) { // It may be the image that the caller looks for.
+			failure = fmt.Errorf("manifest %s: %w", digests[i], kv.ErrCorrupt)
+		}
 		if !db.Visible(rec) && !db.Restorable(rec) {
 			return nil
 		}
@@ -93,7 +98,7 @@ func (x *Index) fill(ctx context.Context, in *inventory, list *store.List, wante
 		if err == nil {
 			in.manifests = append(in.manifests, m)
 			in.isDeleted[m.digest] = db.Restorable(rec)
-		} else if !isMissing(err) {
+		} else if !errors.Is(err, images.ErrManifestUnknown) {
 			failure = err
 		}
 		return ctx.Err()
