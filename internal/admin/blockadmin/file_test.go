@@ -233,14 +233,13 @@ func TestRepetitionFindsALaterCopyOfALayer(t *testing.T) {
 	f := newFixture(t)
 	leak := layerOf(".env", password)
 	f.push("app", "1", leak)
-	later := f.describe("later", leak.compressed())
 	block := func() []digest.Digest {
 		plan, err := f.operator().Add(t.Context(), blockadmin.Request{Image: string(leak.digest()), Reason: "INC-18", Yes: true})
 		require.NoError(t, err)
 		return layersOf(plan)
 	}
 	require.Equal(t, []digest.Digest{leak.digest()}, block())
-	f.Put("later", later, "1") // This machine does not know of the block yet.
+	f.push("later", "1", leak.compressed()) // This machine does not know of the block yet.
 	f.Groups.Lose(t, db.BlobKey(leak.digest()))
 	require.Equal(t, []digest.Digest{leak.digest(), leak.compressed().digest()}, block())
 }

@@ -336,3 +336,33 @@ func TestPurgeReportsALayerThatADamagedManifestKeeps(t *testing.T) {
 	require.Len(t, done.Registry.Remaining, 1)
 	require.Contains(t, done.Registry.Remaining[0].Reason, damaged.Digest)
 }
+
+func TestPurgeReportsADamagedManifestThatMayBeACopy(t *testing.T) {
+	f := newFixture(t)
+	bad, copied := f.push("app", "1", layerOf("worm", "1")), f.push("other", "1", layerOf("worm", "1").compressed())
+	require.NoError(t, f.Block(t.Context(), denylist.Entry{Image: denylist.ImageName(bad.Digest), Digest: bad.Digest}))
+	f.Groups.FlipLastBit(db.ManifestKey("other", copied.Digest))
+	plan, _, err := f.purge(bad.Digest, false, purge.Blocked{}, 0)
+	require.NoError(t, err)
+	require.Regexp(t, "can be searched.*: other", strings.Join(plan.Problems, " "))
+}
+
+// A builder uploads its layers before its manifest is refused.
+func TestPurgeFindsTheRecompressedLayerOfARefusedPush(t *testing.T) {
+	f := newFixture(t)
+	leak, innocent := layerOf(".env", password), layerOf("app", "1").compressed()
+	f.push("app", "1", leak)
+	block := f.blockFile("app:1", ".env")
+	f.describe("builds", leak.compressed(), innocent)
+	malformed := imagestest.PutBlob(t, f.Store, "builds", leak.compressed().blob[:30])
+
+	plan, done, err := f.purge(block, false, purge.Blocked{}, 0)
+	require.NoError(t, err)
+	require.Empty(t, plan.Problems)
+	require.Empty(t, done.Registry.Remaining)
+	for d, stays := range map[digest.Digest]bool{leak.compressed().digest(): false, innocent.digest(): true, malformed.Digest: true} {
+		isStored, err := f.KnowsBlob(t.Context(), d)
+		require.NoError(t, err)
+		require.Equal(t, stays, isStored, d)
+	}
+}
