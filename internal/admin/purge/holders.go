@@ -106,6 +106,9 @@ type finder struct {
 	fingerprints *denylist.List                  // of the purged manifests
 
 	matches map[db.Object]match
+	// isStored saves a read for each image on a shared base. It keeps no negative result, which
+	// would hide a layer that is pushed again during the search.
+	isStored map[digest.Digest]bool
 }
 
 // A match says what a manifest has of the purged content.
@@ -125,7 +128,7 @@ var reasons = map[denylist.Relation]string{
 func newFinder(store *images.Store, request gc.Purge, done gc.Purged) *finder {
 	f := &finder{
 		store: store, request: request, done: done, manifests: make(map[digest.Digest]bool), blobs: make(map[digest.Digest]bool),
-		byDiffID: make(map[digest.Digest]digest.Digest), matches: make(map[db.Object]match),
+		byDiffID: make(map[digest.Digest]digest.Digest), matches: make(map[db.Object]match), isStored: make(map[digest.Digest]bool),
 	}
 	if !done.Manifest {
 		f.blobs[request.Digest] = true
@@ -209,11 +212,14 @@ func (f *finder) layersIn(ctx context.Context, doc *db.Document, build *denylist
 		if !f.blobs[layer] || slices.Contains(layers, layer) || slices.Contains(f.done.Gone, entry.Digest) {
 			continue
 		}
-		isStored, err := f.store.KnowsBlob(ctx, entry.Digest)
-		if err != nil {
-			return layers, err
+		if !f.isStored[entry.Digest] {
+			isStored, err := f.store.KnowsBlob(ctx, entry.Digest)
+			if err != nil {
+				return layers, err
+			}
+			f.isStored[entry.Digest] = isStored
 		}
-		if isStored {
+		if f.isStored[entry.Digest] {
 			layers = append(layers, layer)
 		}
 	}
