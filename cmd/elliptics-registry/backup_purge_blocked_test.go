@@ -90,6 +90,7 @@ func TestPurgeOfABlockOfErasedImages(t *testing.T) {
 	}{
 		"erased before the block": {[]string{erase, blockIndex, purgeIndex}, slices.Concat(ofLeak, ofArm), child.Blobs},
 		"with descendants":        {[]string{blockIndex + " --built-on", erase, purgeIndex + " --built-on"}, slices.Concat(ofLeak, ofArm, ofChild, []registrytest.Blob{secret}), nil},
+		"without the descendants": {[]string{blockIndex + " --built-on", erase, purgeIndex}, slices.Concat(ofLeak, ofArm, []registrytest.Blob{secret}), ofChild},
 		"a file":                  {[]string{blockFile, erase, purgeFile}, slices.Concat(ofLeak, ofChild, []registrytest.Blob{secret}), ofArm},
 		"one block after another": {
 			[]string{erase, blockIndex, "block add " + string(child.Digest) + " --reason INC-18 --yes", purgeIndex, "purge --blocked " + string(child.Digest) + " --backups --yes"},

@@ -34,7 +34,7 @@ func (b *Backup) selectBlocked(ctx context.Context, h *layout.History, request P
 	}
 	// Two blocked images would otherwise keep each other's layers in the bucket.
 	for _, block := range stored.Entries() {
-		if block.Kind() == denylist.Copies {
+		if block.IsRegistryWide() {
 			for d := range g.covered(block, nil) {
 				isCovered[d] = true
 			}

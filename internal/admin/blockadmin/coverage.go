@@ -27,8 +27,7 @@ type Coverage struct {
 }
 
 // Covered judges every stored manifest. For a block of layers, it also reads the blobs for which a
-// configuration claims a blocked diff_id, because that claim proves nothing, and the blobs that no
-// image uses.
+// configuration claims a blocked diff_id, because that claim proves nothing.
 func (o Operator) Covered(ctx context.Context, entries ...denylist.Entry) (*Coverage, error) {
 	ctx = store.IgnoreGaps(ctx) // The search reports its gaps.
 	c := new(Coverage)
@@ -45,15 +44,13 @@ func (o Operator) Covered(ctx context.Context, entries ...denylist.Entry) (*Cove
 	if err != nil {
 		return nil, err
 	}
-	known := len(c.Layers)
-	c.Layers = append(c.Layers, o.findRecompressed(ctx, c, uses.Copies, diffIDs)...)
-	c.Layers = append(c.Layers, o.findUnusedCopies(ctx, c, diffIDs)...)
-	if copies := c.Layers[known:]; len(copies) > 0 {
+	if copies := o.findRecompressed(ctx, c, uses.Copies, diffIDs); len(copies) > 0 {
 		// A build cache may list such a blob without claiming its diff_id.
 		uses, err = o.findCovered(ctx, denylist.New(entries...).With(blockOfLayers(copies, nil)), runs)
 		if err != nil {
 			return nil, err
 		}
+		c.Layers = append(c.Layers, copies...)
 	}
 	c.Images = uses.Copies
 	c.Problems = append(c.Problems, o.gapsOf(uses)...)

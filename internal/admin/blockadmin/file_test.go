@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/denylist"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/seedtest"
@@ -303,13 +304,26 @@ func TestOnlyTheSameSearchClosesItsGap(t *testing.T) {
 }
 
 func TestRemovalOfAnUnreadableLayerClosesItsGap(t *testing.T) {
-	f := newFixture(t)
-	cut := layerOf("cut", strings.Repeat("x", 5000)).compressed()
-	cut.blob = cut.blob[:len(cut.blob)/2]
-	f.push("app", "1", layerOf(".env", password))
-	f.push("app", "2", cut)
-	block := f.blockFile("app:1", ".env")
-	require.Contains(t, f.blockAndPurge(block), cut.digest())
-	f.blockAndPurge(cut.digest())
-	require.Empty(t, f.blockAndPurge(block))
+	for _, fault := range []string{"truncated", "damaged", "lost"} {
+		t.Run(fault, func(t *testing.T) {
+			f := newFixture(t)
+			unread := layerOf("large", strings.Repeat("x", 2*format.InlineLimit))
+			if fault == "truncated" {
+				unread = unread.compressed()
+				unread.blob = unread.blob[:len(unread.blob)/2]
+			}
+			f.push("app", "1", layerOf(".env", password))
+			f.push("app", "2", unread)
+			switch fault {
+			case "damaged":
+				f.Groups.LoseAll("chunk:")
+			case "lost":
+				f.Groups.Lose(t, db.BlobKey(unread.digest()))
+			}
+			block := f.blockFile("app:1", ".env")
+			require.Contains(t, f.blockAndPurge(block), unread.digest())
+			f.blockAndPurge(unread.digest())
+			require.Empty(t, f.blockAndPurge(block))
+		})
+	}
 }

@@ -49,10 +49,16 @@ func (o Operator) findLayer(ctx context.Context, p *Plan, d digest.Digest) (*Lay
 	if err != nil {
 		return nil, err
 	}
+	isLinked := false
 	for e := range repositories.WithTombstones() {
 		scanned, err := o.scanLayer(ctx, e.Name, d, nil, ignoreFile)
 		switch {
 		case errors.Is(err, images.ErrBlobUnknown):
+			link, err := o.Images.Store.Records().Read(ctx, db.LinkKey(e.Name, d))
+			if err != nil {
+				return nil, err
+			}
+			isLinked = isLinked || link.Exists()
 			continue
 		case errors.As(err, new(rootfs.Refusal)), images.IsLost(err):
 			p.Problems = append(p.Problems, fmt.Sprintf("recompressed copies of the layer are not refused, because it cannot be read: %v", err))
@@ -63,7 +69,11 @@ func (o Operator) findLayer(ctx context.Context, p *Plan, d digest.Digest) (*Lay
 		}
 		return &Layer{Digest: d, diffID: scanned.DiffID}, nil
 	}
-	return nil, nil
+	if !isLinked {
+		return nil, nil
+	}
+	p.Problems = append(p.Problems, "recompressed copies of the layer are not refused, because it is damaged or missing")
+	return &Layer{Digest: d}, nil
 }
 
 // isEmpty reports whether unrelated images share a layer's content, so that it cannot be blocked.

@@ -29,6 +29,8 @@ type PurgePlan struct {
 	// Kept lists the covered manifests that must stay, and the indexes that keep them.
 	Kept     []gc.Remaining
 	Problems []string // why something may be missing
+	// BucketProblems are like Problems, but matter only if the purge includes a bucket.
+	BucketProblems []string
 }
 
 // FindBlock returns the registry-wide block of an image or of some layers.
@@ -59,6 +61,11 @@ func (o Operator) PlanPurge(ctx context.Context, block denylist.Entry, builtOn b
 	if err != nil {
 		return nil, err
 	}
+	block.Parts = slices.Clone(block.Parts)
+	unclaimed, problems := o.findUnclaimed(ctx, block)
+	for _, d := range unclaimed {
+		block.Parts = append(block.Parts, denylist.LayerPart(d))
+	}
 	entries := []denylist.Entry{block}
 	switch descendants := entryNamed(stored, denylist.BuiltOnName(block.Named())); {
 	case block.IsOfLayers(): // The descendants have the layers too.
@@ -73,14 +80,13 @@ func (o Operator) PlanPurge(ctx context.Context, block denylist.Entry, builtOn b
 	}
 	p := &purgePlanner{Operator: o, kept: make(map[db.Object]string), isDescendant: make(map[db.Object]bool)}
 	p.plan.Block = block
-	p.plan.Problems = coverage.Problems
+	p.plan.Problems = slices.Concat(problems, coverage.Problems)
 	switch gaps := block.Gaps(); {
 	case len(gaps) > 0:
 		p.plan.Problems = append(p.plan.Problems, explainGaps(block.Named(), gaps))
 	case block.IsIncomplete():
 		p.plan.Problems = append(p.plan.Problems, `the block is incomplete, so it may miss some copies; repeat "block add" before you purge the evidence`)
 	}
-	p.plan.Block.Parts = slices.Clone(block.Parts)
 	for _, d := range coverage.Layers[len(block.Layers()):] {
 		p.plan.Block.Parts = append(p.plan.Block.Parts, denylist.LayerPart(d))
 	}
@@ -94,7 +100,8 @@ func (o Operator) PlanPurge(ctx context.Context, block denylist.Entry, builtOn b
 	}
 	if builtOn && len(entries) > 1 {
 		if entries[1].IsIncomplete() { // It may list builds on a clean variant.
-			p.plan.Problems = append(p.plan.Problems, `the block of the descendants is incomplete; repeat "block add" with --built-on`)
+			p.plan.BucketProblems = []string{`the block of the descendants is incomplete, so the bucket may keep erased ones; ` +
+				`repeat "block add" with --built-on while the image is stored, or else purge them by their digests, and leave out --built-on`}
 		} else {
 			p.plan.Descendants = &entries[1]
 		}

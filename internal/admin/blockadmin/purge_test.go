@@ -366,3 +366,50 @@ func TestPurgeFindsTheRecompressedLayerOfARefusedPush(t *testing.T) {
 		require.Equal(t, stays, isStored, d)
 	}
 }
+
+// A build cache claims no diff_id, so its push is accepted.
+func TestPurgeFindsARecompressedLayerInALaterBuildCache(t *testing.T) {
+	f := newFixture(t)
+	leak := layerOf(".env", password)
+	f.push("app", "1", leak)
+	block := f.blockFile("app:1", ".env")
+	cache := registrytest.BuildCache(registrytest.Layer(string(leak.compressed().blob)))
+	for _, blob := range cache.Blobs {
+		imagestest.PutBlob(t, f.Store, "builds", blob.Content)
+	}
+	f.Put("builds", cache.Content, "cache")
+
+	plan, _, err := f.purge(block, false, purge.Blocked{}, 0)
+	require.NoError(t, err)
+	require.Empty(t, plan.Problems)
+	require.ErrorIs(t, f.CheckNotPurged(t.Context(), "builds", cache.Digest), images.ErrPurged)
+	isStored, err := f.KnowsBlob(t.Context(), leak.compressed().digest())
+	require.NoError(t, err)
+	require.False(t, isStored)
+}
+
+func TestPurgeReportsADamagedListOfRecentBlobs(t *testing.T) {
+	f := newFixture(t)
+	leak := layerOf(".env", password)
+	f.push("app", "1", leak)
+	block := f.blockFile("app:1", ".env")
+	review := f.DB().ReviewEntries(f.Records().Now(), db.Review{Kind: db.ReviewLink, Repository: "builds", Digest: leak.compressed().digest()})
+	require.NoError(t, f.Records().AppendAll(t.Context(), review))
+	f.Groups.FlipLastBit(review.List)
+	plan, err := f.planPurge(f.Another(f.Groups), block, false)
+	require.NoError(t, err)
+	require.Contains(t, strings.Join(plan.Problems, " "), "a list of recent blobs is damaged")
+}
+
+// Once the image is gone, that block cannot be completed, so it must not fail every later purge.
+func TestIncompleteBlockOfDescendantsMattersOnlyForABucket(t *testing.T) {
+	f := newFixture(t)
+	gone := digest.FromString("a purged image")
+	require.NoError(t, f.Block(t.Context(), denylist.Entry{Image: denylist.ImageName(gone)}))
+	require.NoError(t, f.Block(t.Context(), denylist.Entry{Image: denylist.BuiltOnName(gone), Parts: []digest.Digest{digest.FromString("a build"), denylist.Incomplete}}))
+	plan, err := f.planPurge(f.Store, gone, true)
+	require.NoError(t, err)
+	require.Empty(t, plan.Problems)
+	require.Len(t, plan.BucketProblems, 1)
+	require.Nil(t, plan.Descendants)
+}

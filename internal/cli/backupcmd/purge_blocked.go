@@ -111,6 +111,9 @@ func (p *blockedPurge) run(plan *blockadmin.PurgePlan, opt purge.Options) error 
 	r.Block = plan.Block.Named()
 	r.Layers = plan.Block.Layers()
 	r.Problems = plan.Problems
+	if opt.Backup != nil {
+		r.Problems = slices.Concat(plan.Problems, plan.BucketProblems)
+	}
 	p.printPlan(plan)
 	done, err := p.remove(plan, opt)
 	r.Obstacles = done.Registry.Obstacles
