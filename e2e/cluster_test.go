@@ -91,7 +91,7 @@ func TestClusterLosesNodes(t *testing.T) {
 func TestUnreachableAtStart(t *testing.T) {
 	t.Parallel()
 	address := "127.0.0.1:" + freePort(t)
-	p := serve(t, "--config", writeConfig(t, "nodes: "+address+":2, waittimeout: 2s, checktimeout: 1s"))
+	p := serve(t, "--config", writeConfig(t, "nodes: "+address+":2, groups: [1], waittimeout: 2s, checktimeout: 1s"))
 	response := p.api(t).Expect(http.StatusServiceUnavailable, http.MethodGet, "/v2/some/manifests/1", nil)
 	require.Contains(t, response.Text(), "UNAVAILABLE")
 	require.Contains(t, response.Text(), "the storage cannot be reached (0 of 1 groups answered, 1 needed)")

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -18,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli/clitest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/testing/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/testing/registrytest"
 )
 
@@ -244,4 +246,23 @@ func TestNewStoreNeedsTheKeyIfItsNodeStartsLate(t *testing.T) {
 	}
 	require.Equal(t, cli.StatusUsage, clitest.ExitStatus(t, serve.Wait()), lines)
 	require.Contains(t, strings.Join(lines, "\n"), `"groups: [1, 2, 3]" for a copy in each`)
+}
+
+func TestStartWithoutGroupsWaitsForItsNode(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	node := ellipticstest.Start(t, 1)
+	node.Stop(0)
+	address := porttest.Address(t)
+	p := clitest.StartProgram(t, nil, "serve", "--listen", address, "--config", clitest.ConfigWith(t, clitest.NodesOf(node)))
+	api := registrytest.New(t, "http://"+address)
+	clitest.Await(t, "the reason for the wait", func() bool {
+		response, err := api.TryExpect(http.StatusServiceUnavailable, "GET", "/v2/app/tags/list", nil)
+		return err == nil && strings.Contains(response.Text(), "waits for its Elliptics groups")
+	})
+	node.Restart(0)
+	p.NextLine("stop with")
+	clitest.Await(t, "readiness", func() bool { return api.Status("GET", "/readyz") == http.StatusOK })
+	api.Push("app", registrytest.Image("content"), "1")
+	p.Stop()
 }
