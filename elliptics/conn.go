@@ -155,7 +155,8 @@ func (c *conn) sendAll(ctx context.Context, requests []outgoing, timeout time.Du
 	defer c.budget.Release(total)
 	now := time.Now()
 	c.mu.Lock()
-	if c.err != nil || c.pending == nil {
+	isClosed := c.err != nil || c.pending == nil
+	if isClosed {
 		err := c.err
 		c.mu.Unlock()
 		failed(lostError(err))

@@ -65,12 +65,16 @@ func (o Operator) diffIDIfUnclaimed(ctx context.Context, link db.Object) (digest
 		if err != nil {
 			return "", err
 		}
-		if user.Kind != db.ManifestUser || !db.Visible(user.Record) && !user.IsDeleted() {
+		isStored := db.Visible(user.Record) || user.IsDeleted()
+		if user.Kind != db.ManifestUser || !isStored {
 			continue
 		}
 		doc, err := records.Document(ctx, digest.Digest(user.Name), user.Record)
-		if err != nil || label.Of(doc) != label.BuildCache {
+		if err != nil {
 			return "", err
+		}
+		if label.Of(doc) != label.BuildCache {
+			return "", nil
 		}
 	}
 	scanned, err := o.scanLayer(ctx, link.Repository, link.Digest, nil, ignoreFile)

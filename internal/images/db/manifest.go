@@ -116,15 +116,18 @@ type ManifestAttr struct {
 	Pushed *time.Time      `json:"p,omitempty"`
 	Origin string          `json:"o,omitempty"`
 	Absent []digest.Digest `json:"x,omitempty"`
-	// FirstPushed keeps the record's Mtime from before the first repeated push, unless Pushed is set.
+	// FirstPushed keeps the record's Mtime from before any repeated push, unless Pushed is set.
 	FirstPushed time.Time `json:"f,omitzero"`
 }
 
 // RenewedAttrs returns the attributes for a version of a manifest's record with a later Mtime.
 func RenewedAttrs(old *format.Record) (map[string][]byte, error) {
 	var a ManifestAttr
-	if err := decodeAttr(old, &a); err != nil || a.Pushed != nil || !a.FirstPushed.IsZero() {
-		return old.Attrs, err
+	if err := decodeAttr(old, &a); err != nil {
+		return nil, err
+	}
+	if a.Pushed != nil || !a.FirstPushed.IsZero() {
+		return old.Attrs, nil
 	}
 	a.FirstPushed = old.Mtime.Time().UTC()
 	attr, err := json.Marshal(a)

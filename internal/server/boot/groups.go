@@ -77,7 +77,8 @@ func (l *Loader) judge(s groupcheck.Survey) error {
 	if err := checkDefaultGroups(s); err != nil {
 		return err
 	}
-	if s.IsSilent() || !isEmpty && len(p.Nodes) > 1 {
+	mayHaveOtherGroups := !isEmpty && len(p.Nodes) > 1
+	if s.IsSilent() || mayHaveOtherGroups {
 		return fmt.Errorf("%w: start their nodes, or set storage.elliptics.groups", errNoGroups)
 	}
 	return nil

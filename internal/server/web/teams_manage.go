@@ -284,17 +284,18 @@ func (h *Handler) removeMember(r *route.Request, request ops.RemoveMemberRequest
 		return nil, err
 	}
 	name := strings.TrimSpace(request.Member)
-	if t.Members[name].Role == "" {
-		return nil, explainTeamError(teams.ErrNotMember)
-	}
+	isMember := t.Members[name].Role != "" // RemoveMember also accepts a robot that has just ended.
 	if request.DryRun {
+		if !isMember {
+			return nil, explainTeamError(teams.ErrNotMember)
+		}
 		warnings, err := h.afterLeaving(r.Context(), h.peopleReader(), t, name, request.Leaving)
 		return h.teamChanged(r, t, name, "Nothing was changed", warnings...), err
 	}
 	record.For = name
 	// Only the membership shows a repetition that work is left, so it ends after the tokens.
 	var revoked []string
-	if !request.KeepTokens && isPerson(name) {
+	if isMember && isPerson(name) && !request.KeepTokens {
 		_, revoked, err = revokeCreated(r.Context(), h.peopleOperator(r), t, name, request.Leaving)
 	}
 	if err != nil {
@@ -302,7 +303,9 @@ func (h *Handler) removeMember(r *route.Request, request ops.RemoveMemberRequest
 		return nil, h.demoteLeaver(r, t, name, revoked, err)
 	}
 	err = h.opt.Teams.RemoveMember(r.Context(), t, name)
-	r.Audit(record.WithOutcome(err))
+	if !errors.Is(err, teams.ErrNotMember) {
+		r.Audit(record.WithOutcome(err))
+	}
 	if err != nil {
 		return nil, explainTeamError(err)
 	}
