@@ -56,24 +56,19 @@ func (o Operator) findUnclaimed(ctx context.Context, block denylist.Entry) (copi
 // diffIDIfUnclaimed reads a blob that only build caches use, if anything. It returns "" for other
 // blobs, and for one that is gone or is no valid layer.
 func (o Operator) diffIDIfUnclaimed(ctx context.Context, link db.Object) (digest.Digest, error) {
-	records := o.Images.Store.DB()
-	users, err := records.Users(ctx, db.Majority, link)
+	backrefs, err := o.Images.Store.Records().SalvageList(ctx, db.BackrefList(link.Repository, link.Digest))
 	if err != nil {
 		return "", err
 	}
-	for user, err := range users.Read(ctx, nil) {
-		if err != nil {
-			return "", err
-		}
-		isStored := db.Visible(user.Record) || user.IsDeleted()
-		if user.Kind != db.ManifestUser || !isStored {
+	for user := range link.UsersIn(backrefs) {
+		if user.Kind != db.ManifestUser {
 			continue
 		}
-		doc, err := records.Document(ctx, digest.Digest(user.Name), user.Record)
-		if err != nil {
+		switch m, err := o.Images.Store.ManifestEvenIfDeleted(ctx, link.Repository, digest.Digest(user.Name)); {
+		case errors.Is(err, images.ErrManifestUnknown):
+		case err != nil:
 			return "", err
-		}
-		if label.Of(doc) != label.BuildCache {
+		case label.Of(m.Document()) != label.BuildCache:
 			return "", nil
 		}
 	}
